@@ -4,7 +4,7 @@ package import Submission
 package struct RefusalAnswer: Codable, Sendable {
     /// For a search, the newest first. For a report, one total per sender, the largest first.
     package var refused: [RefusedMail]?
-    /// Why a search cannot match.
+    /// Explains why the search cannot match anything, for example because subjects are not recorded.
     package var notes: [String]?
 
     package init(_ refused: [RefusedMail], notes: [String] = []) {

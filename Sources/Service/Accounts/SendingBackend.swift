@@ -22,7 +22,7 @@ package struct SendingBackend: SendingCluster {
 
     package func record(_ events: [MailEvent]) async {
         guard let log = await services.state.eventServices()?.log else { return }
-        // The store logs a failure, and `status` shows it.
+        // The result can be ignored, because the store logs any failure and `status` shows it.
         _ = await log.append(events, within: .zero)
     }
 

@@ -26,7 +26,7 @@ package struct CredentialRequest: Codable, Sendable {
 
     /// For a rotation: how long the old secrets stay valid.
     package var keep: String?
-    /// For a rotation: ends the old secrets, without creating a new one.
+    /// For a rotation: expires the old secrets now, without creating a new one.
     package var finish: Bool?
     /// For a removal: holds the queued mail, and pauses the broadcasts.
     package var hold: Bool?
@@ -38,10 +38,10 @@ package struct CredentialRequest: Codable, Sendable {
 package struct SavedCredential: Codable, Sendable {
     package var name: String
     package var key, accessKeyId: String?
-    /// Only if Baton generated it.
+    /// Set only if Baton generated the password.
     package var password: String?
     package var warning: String?
-    /// After a rotation.
+    /// The current and old secrets' states. Set only after a rotation.
     package var secrets: [CredentialAnswer.Secret]?
 }
 
@@ -76,7 +76,7 @@ package struct CredentialAnswer: Codable, Sendable {
     package var maximumMessageSize: UInt64?
     package var providerHeaders: Bool?
 
-    /// Whether each word tracks opens and clicks.
+    /// Maps each value of `tracking` to whether opens and clicks are tracked.
     static let trackingWords: [String: (opens: Bool?, clicks: Bool?)] = [
         "all": (true, true), "opens": (true, false), "clicks": (false, true), "none": (false, false),
         "default": (nil, nil),

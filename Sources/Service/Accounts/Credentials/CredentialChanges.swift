@@ -6,7 +6,7 @@ internal import Primitives
 internal import Routing
 internal import Submission
 
-/// The changes that work alike for keys and users.
+/// Secret rotation and updates of settings, shared by API keys and SMTP users.
 extension Credential {
     private static var maximumOldSecrets: Int { 3 }
 
@@ -43,7 +43,7 @@ extension Credential {
         terms = new == CredentialTerms() ? nil : new
     }
 
-    /// Makes `secret` the current one, if it is given, and ends the old ones after `asked.keep` at the latest.
+    /// Makes `secret` the current secret, if it is given. The old secrets expire after `asked.keep` at the latest.
     mutating func rotate(to secret: StoredSecret?, _ asked: CredentialRequest, at now: WallTime) throws(ServiceError) {
         let text = asked.keep ?? (secret == nil ? "0" : "7d")
         guard let keep = text == "0" ? .zero : Duration(text: text), keep <= .days(365) else {
@@ -57,7 +57,7 @@ extension Credential {
         }
         var expiring = CredentialRequest(name)
         expiring.expires = asked.expires
-        // A later expiry must not revive an old secret.
+        // Cap this at the current expiry, so that extending the credential does not revive an old secret.
         let end = min((now + keep).milliseconds, terms?.expires ?? .max)
         try apply(expiring, at: now)
         var old = terms?.oldSecrets ?? []
@@ -96,7 +96,7 @@ extension CredentialService {
         return credentials.map { CredentialAnswer($0, uses, at: now) }.sorted { $0.name < $1.name }
     }
 
-    /// - Parameter isNew: Whether to warn of what the name inherits.
+    /// - Parameter isNew: Whether to warn about mail and data left by an earlier credential of the same name.
     func save(_ credential: some Credential, isNew: Bool = false) async throws(ServiceError) -> SavedCredential {
         var credential = credential
         let (terms, isUser) = (credential.terms, credential is StoredUser)

@@ -26,7 +26,7 @@ package struct CredentialService: Service {
         try? await Task.sleep(for: ClusterCredentials.delay)
     }
 
-    /// Throws before this cluster version, because an older node would store these records but ignore them.
+    /// Throws if the cluster version is below `version`, because an older node would store the records but ignore them.
     func requireFinalizedCluster(for feature: String, version: UInt32 = 2) async throws(ServiceError) {
         guard await services.state.status().versions.mayWrite(version) else {
             throw ServiceError(

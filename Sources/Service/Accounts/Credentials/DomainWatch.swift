@@ -23,7 +23,7 @@ package final class DomainWatch: Sendable {
     private struct State {
         var checks: [DomainKey: Check] = [:]
         var problems: [Problem] = []
-        /// The number of `refresh` calls so far, and how many of them the finished reviews have covered.
+        /// `requested` counts the calls of `refresh`; `served` counts those whose DNS lookups have finished.
         var requested = 0
         var served = 0
     }

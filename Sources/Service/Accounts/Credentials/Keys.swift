@@ -29,7 +29,7 @@ extension CredentialService {
         guard known.count < SendingKey.maximumCount else {
             throw ServiceError("the limit of \(known.count) keys is reached; remove one first", .conflict)
         }
-        // Someone who means to block a new key must not get an unlimited one.
+        // Reject a limit of 0 for a new key: the operator may mean to block the key, but 0 would remove the limit.
         try Self.validate(
             name: asked.name, senders: asked.senders ?? [], messages: asked.messagesPerHour,
             recipients: asked.recipientsPerHour)
@@ -62,7 +62,7 @@ extension CredentialService {
         return key
     }
 
-    /// A key without settings. As at Amazon, each secret of an SES key has its own access key ID.
+    /// Creates a key and its secret, with no settings yet. As at Amazon, each secret of an SES key has its own access key ID.
     private func newKey(_ asked: CredentialRequest, after old: SendingKey?) async throws(ServiceError) -> (
         key: SendingKey, secret: String
     ) {

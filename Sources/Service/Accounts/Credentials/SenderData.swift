@@ -19,11 +19,12 @@ package struct RemovedCredential: Encodable, Sendable {
     var broadcasts: [String] = []
 }
 
-/// Mail and data belong to a name, and so outlive its credential.
+/// Mail and data are stored under the name of a key or user, so they remain after that credential is removed.
 extension CredentialService {
     private var campaigns: CampaignService { CampaignService(broadcasts, for: caller) }
 
-    /// A warning about what a new credential takes over with its name. It is advice, so unreadable sources are skipped.
+    /// Warns about existing mail and data that a new credential with this name inherits. The warning is only advisory, so
+    /// unreadable sources are skipped.
     func inheritance(of name: String) async -> [String] {
         var (mail, removals, queued) = (MailQuery(), AuditLog.Query(), ActionRequest.Filter())
         (mail.user, mail.limit, queued.user) = (name, 1, name)
@@ -50,7 +51,7 @@ extension CredentialService {
         ]
     }
 
-    /// Removes a credential, and reports or holds what it has left to send.
+    /// Removes a credential, and reports its queued mail and unfinished broadcasts. `hold` also stops them.
     func remove(_ credential: some Credential, hold: Bool, saying text: String) async throws(ServiceError)
         -> RemovedCredential
     {
@@ -65,7 +66,7 @@ extension CredentialService {
             let result = try await QueueService(services, reach: .cluster).act(action, for: caller)
             (answer.queued, answer.silent) = (result.matched, result.silent)
             answer.held = ["done", "nothingToDo"].reduce(0) { $0 + result.outcomes[$1, default: 0] }
-            // A dead node's mail is counted by the nodes that have its copies, if any is left.
+            // A dead node's mail is counted by its replicas, as long as at least one of them responded.
             let hasCopies = result.silent.count < services.relay.presentConfiguration.cluster.replicas
             let missing = result.silent.filter { !hasCopies || live.contains($0) }
             if answer.queued > answer.held || !missing.isEmpty {

@@ -69,7 +69,7 @@ extension CredentialService {
         return answer
     }
 
-    /// - Parameter remedy: For a user that is only in the file.
+    /// - Parameter remedy: The advice in the error if the user is defined only in the users file.
     private func user(named name: String, remedy: String) async throws(ServiceError) -> StoredUser {
         if let user = await services.stored(StoredUser.self).first(where: { $0.name == name }) { return user }
         throw fileUsers[name] == nil
@@ -79,7 +79,7 @@ extension CredentialService {
 }
 
 extension StoredUser {
-    /// Without a password, it generates one and returns it.
+    /// If `given` is nil, generates a password and returns it.
     fileprivate mutating func setPassword(_ given: String?) throws(ServiceError) -> String? {
         if let problem = given.flatMap(UsersFile.problem(ofPassword:)) { throw ServiceError("password: \(problem)") }
         // Some printers accept no more than 30 characters.

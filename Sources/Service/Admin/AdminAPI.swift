@@ -65,7 +65,7 @@ package struct AdminAPI: HTTPService {
             let path = request.path
             var request = request.withoutEnsure
             if case .remote = scope, case .user(let name, _) = caller { request.user = name }
-            // A change is decided by the local records, such as whether the key to remove exists.
+            // Catch up first: changes are checked against this node's cluster records, for example whether a key exists.
             let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
             func respond() async -> HTTPResponse {
                 await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
@@ -118,7 +118,7 @@ package struct AdminAPI: HTTPService {
 }
 
 extension HTTPRequest {
-    /// The request with the path of its route, if it is in the idempotent form.
+    /// The request with `Ensure.prefix`, which marks an idempotent POST, replaced by the API's usual path prefix.
     fileprivate var withoutEnsure: HTTPRequest {
         var plain = self
         if method == "POST", let rest = path.removing(prefix: Ensure.prefix) {

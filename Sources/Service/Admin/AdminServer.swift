@@ -6,7 +6,7 @@ internal import Platform
 /// The whole admin API of one node: the Unix socket in its data directory and, where configured, TCP and health.
 package struct AdminServer: Sendable {
     package let local: HTTPServer
-    /// Where `local` listens.
+    /// The path of the Unix socket.
     package let localPath: String
     package let remote: ReloadableServer
     package let health: ReloadableServer

@@ -38,7 +38,7 @@ package struct Features: Sendable {
         sending = SendingBackend(services, broadcasts)
     }
 
-    /// Each returns when its task is cancelled.
+    /// The features' background loops. Each runs until its task is cancelled.
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
@@ -62,7 +62,7 @@ package struct Features: Sendable {
             nextCatchUp = Clock.instant() + .minutes(10)
         }
         repeat {
-            // The files and the stores keep their last failure, which `status` shows.
+            // Errors can be ignored here: each database records its last failure, and `status` shows it.
             let results = await [try? services.audit.legacy.move(), try? services.idempotencyLog.legacy.move()]
             if results.allSatisfy({ $0 != nil }) { return }
         } while (try? await Task.sleep(for: .seconds(10))) != nil
@@ -83,7 +83,7 @@ protocol NodeOperations: Sendable {
     func events(after sequence: UInt64) async -> [EventsAnswer.Event]
     /// Checks the machine's disk, limits, DNS and upstreams. Takes seconds.
     func examine() async -> [ExaminationAnswer.Line]
-    /// How the node sends mail from this author domain.
+    /// The source addresses, upstreams and DKIM keys that the node uses for mail with this From domain.
     func sending(of domain: String) async -> SendingAnswer.Node?
     /// Where a message with these properties would be routed now, and why.
     func explain(_ subject: RouteSubject) async -> RouteExplanation

@@ -23,7 +23,6 @@ extension Features {
     }
 }
 
-/// The state of a running node.
 private struct RelaySource: NodeState {
     let relay: RelayHandle
 
@@ -155,7 +154,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
     }
 }
 
-/// What `baton doctor` says of one connection between nodes.
+/// Describes one connection between nodes for `baton doctor`.
 private struct PeerWords {
     private let peer: PeerStatus
     private let node: String

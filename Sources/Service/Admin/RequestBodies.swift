@@ -7,7 +7,7 @@ internal import HTTP
 internal import NodeServices
 internal import QueueControl
 
-/// The JSON bodies of routes, as the services take them.
+/// Decodes JSON request bodies into the services' parameter types.
 extension HTTPRequest {
     func suppressions() throws(ServiceError) -> SuppressionsRequest {
         try json(like: #"{"suppressions": [{"address": "ann@example.net", "reason": "unsubscribed"}]}"#)

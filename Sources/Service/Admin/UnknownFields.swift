@@ -9,8 +9,8 @@ extension AdminAPI {
     /// These handlers reject every unknown field themselves.
     private static let strictPaths = Set(campaignRoutes.map(\.path))
 
-    /// Throws for a field that resembles one of the route's, because ignoring it could drop a limit or a filter. Other
-    /// unknown fields only get a warning, since a newer client may send them.
+    /// Throws for an unknown field that looks like a misspelling of a known one, because ignoring it could drop a limit or a
+    /// filter. Other unknown fields only get a warning, since a newer client may send them.
     static func checkFields(of request: HTTPRequest, from caller: RouteTable<AdminAPI>.Caller) throws(ServiceError)
         -> [String]
     {
@@ -27,7 +27,7 @@ extension AdminAPI {
             throw ServiceError("the body has \(found.count) unknown fields; nothing was done")
         }
         return try found.map { field throws(ServiceError) in
-            // The dry run has its own check.
+            // Skip `dryRun`, which is checked separately.
             let names = known[field.parent, default: []].filter { $0 != "dryRun" }
             guard let meant = nearest(field.name.filter { $0 != "_" && $0 != "-" }, of: names, edits: 1) else {
                 return "\(field.path): unknown field, which was ignored"
@@ -36,7 +36,7 @@ extension AdminAPI {
         }
     }
 
-    /// Reads a route's `name, entries[{address, reason}]` as the field names of each object. The body itself is "".
+    /// Parses a route's inputs, such as `name, entries[{address, reason}]`, into field names by parent ("" at the top level).
     private static func fields(in inputs: String) -> [String: [String]] {
         var (fields, parent) = ([String: [String]](), "")
         for word in inputs.split(separator: " ") {

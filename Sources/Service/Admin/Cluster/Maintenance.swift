@@ -10,7 +10,7 @@ internal import Primitives
 extension AdminAPI {
     // MARK: Nodes
 
-    /// Whether the cluster can do without this node, and what work it has in flight.
+    /// Whether the node can be drained safely, and what work it has in flight.
     func drainCheck(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DrainCheckAnswer {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
@@ -50,7 +50,7 @@ extension AdminAPI {
 
     func resume(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await status(request)
-        // Only the record matters, so a node that is down or unknown can be resumed too.
+        // Resuming only removes the drain's cluster record, so it also works for a node that is down or unknown.
         guard status.drainedNodes.contains(node) else {
             guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
             return DoneAnswer(text: "\(node) is not drained")

@@ -5,7 +5,7 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 
-/// The cluster's status, and what is derived from it.
+/// The routes for the cluster's status and events.
 extension AdminAPI {
     /// The status of all nodes, within a second (`commands.md`, 'baton status'). A peer gets only this node's unmerged report.
     func status(_ request: HTTPRequest) async -> StatusAnswer {

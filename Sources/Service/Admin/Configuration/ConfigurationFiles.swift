@@ -12,13 +12,13 @@ struct ConfigurationSnapshot: Codable, Sendable {
     var files: [String: Data] = [:]
 }
 
-/// Identifies a run of `config apply`. Its repetitions have the same digest and higher numbers.
+/// Identifies a run of `config apply`. Applying the same configuration again gives the same digest and a higher number.
 struct ConfigurationRevision: Codable, Sendable {
     var number: UInt32 = 0
     var digest = ""
 }
 
-/// What the node that got the command asks of each node: first as a check, then for real.
+/// The request that the coordinating node sends to every node, first as a dry run and then to make the change.
 struct ConfigurationStep: Codable, Sendable {
     enum Action: String, Codable { case apply, rollback, reload }
 
@@ -43,10 +43,10 @@ package actor ConfigurationFiles {
     private let path: String
     private let handle: RelayHandle
     private var activate: Activation = { _, _ in throw ReloadRefusal(text: "the node is starting, try again") }
-    /// What was last loaded. If the operator edits the files in place, this is the only copy for a rollback.
+    /// The configuration that was last loaded. If the operator edits the files in place, a rollback has only this copy.
     private var running: ConfigurationSnapshot
     private var lastTurn: Task<Void, Never>?
-    /// What this node is applying, for the others to fetch.
+    /// The configuration that this node is rolling out, by digest. The other nodes fetch it from here.
     private(set) var offered: [String: ConfigurationSnapshot] = [:]
 
     package init(path: String, _ handle: RelayHandle) {
@@ -64,7 +64,7 @@ package actor ConfigurationFiles {
         await inTurn { await self.change(step, new) }
     }
 
-    /// Adds the files that only this node's directory has, and returns the digest.
+    /// Makes a configuration available to peers, and returns its digest. Files that the request lacks are read locally.
     func offer(_ request: ConfigurationSnapshot) throws -> String {
         var new = request
         new.files.merge(try ConfigurationText(Array(new.text)).readFiles(beside: path)) { given, _ in given }
@@ -182,7 +182,7 @@ package actor ConfigurationFiles {
             answer.warnings = merged.difference(to: given).compactMap { $0.removing(prefix: "+ ") }
                 .map { "\($0) was not applied, because it is a local setting" }
         }
-        // A repetition must not forget the files that an interrupted run has already replaced.
+        // When an interrupted run is retried, keep the rollback copies of the files that it already replaced.
         var former = ConfigurationSnapshot(text: running.text, files: undo?.former.files ?? [:])
         var writes: [(path: String, content: Data)] = []
         for file in Set(merged.namedFiles).sorted(by: { $0.path < $1.path }) {

@@ -69,7 +69,7 @@ extension AdminAPI {
         let checked = await ConfigurationAnswer(nodes: perform(check, files, on: members))
         guard body.dryRun != true, !checked.isInvalid else { return checked }
         let missed = checked.nodes.filter { $0.state == .missed }
-        // Audit first, in case this node dies midway. Values stay out, since the role `read` sees the audit log.
+        // Audit first, in case this node dies midway. Omit the values, because the role `read` can see the audit log.
         let settings = Set(
             checked.nodes.flatMap(\.difference).map { String($0.dropFirst(2).prefix { $0 != ":" }.prefix(100)) })
         let nodes = checked.nodes.filter { $0.state == .valid }.map(\.name)

@@ -2,9 +2,9 @@ internal import Configuration
 internal import Glibc
 internal import Platform
 
-/// New versions of several files, written beside them first, so that a full or read-only disk changes none.
+/// Replaces several files. All new versions go to temporary files first, so a full or read-only disk changes none.
 struct StagedFiles {
-    /// Distinguishes the drafts of nodes that share a directory.
+    /// Part of the temporary files' names, so that nodes that share a directory do not collide.
     let node: String
     private(set) var files: [(path: String, target: String, draft: String)] = []
 
@@ -18,7 +18,7 @@ struct StagedFiles {
         files.append((path, target, draft))
         var old = stat()
         if stat(target, &old) == 0 {
-            // Only root can keep the owner. The group's permissions must not pass to another group.
+            // Only root can preserve the owner. If the group cannot be preserved, clear the group permission bits.
             let keepsGroup = fchown(file.descriptor, geteuid() == 0 ? old.st_uid : geteuid(), old.st_gid) == 0
             fchmod(file.descriptor, old.st_mode & (keepsGroup ? 0o666 : 0o606) | 0o400)
         }

@@ -187,7 +187,7 @@ func onThread<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async 
         do {
             try detachThread { continuation.resume(returning: work()) }
         } catch {
-            // Without a new thread, the work blocks this one.
+            // If no thread can be created, run the work on the current one.
             continuation.resume(returning: work())
         }
     }

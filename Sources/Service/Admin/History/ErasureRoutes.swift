@@ -8,7 +8,7 @@ internal import Primitives
 internal import QueueControl
 internal import SMTP
 
-/// An erasure concerns every feature: the history and the lists erase, and the others report what they keep.
+/// Erases an address from the message history and the contact lists, and reports which other features still store it.
 extension AdminAPI {
     func erase(_ request: HTTPRequest) async throws(ServiceError) -> EraseAnswer {
         let asked: EraseRequest = try request.json(like: #"{"address": "ann@example.net"}"#)
@@ -61,7 +61,7 @@ extension AdminAPI {
             }
         }
         remains += await look(in: "the suppression list") { () throws(ServiceError) in
-            // An entry for the whole domain does not name the person.
+            // Ignore a suppression of the whole domain, because it does not contain the address.
             let entry = try await SuppressionService(services, for: caller).find(address)
             guard asciiSpelling(of: entry.address) == asciiSpelling(of: address) else { return nil }
             return "a suppression list entry: baton suppressions remove \(quoted)"

@@ -5,7 +5,7 @@ internal import NodeServices
 internal import Primitives
 internal import Routing
 
-/// Reads the queries of the message history.
+/// The routes that query the message history.
 extension AdminAPI {
     private static let maximumFilledRows: Int64 = 10_000
 

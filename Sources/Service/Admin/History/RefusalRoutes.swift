@@ -7,7 +7,7 @@ internal import Primitives
 internal import SMTP
 internal import Submission
 
-/// Adds refused mail to searches and reports. Every node has all of it, so no other node is asked.
+/// Adds refused mail to searches and reports. Refusals are replicated to every node, so they are read locally.
 extension AdminAPI {
     func findWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {
         if isLocal(request) { return try await findMail(request) }
@@ -40,7 +40,7 @@ extension AdminAPI {
             answer, RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(query.limit)), notes: notes))
     }
 
-    /// Why a search cannot match.
+    /// Notes that explain why this search cannot match anything.
     private func obstacles(to query: MailQuery, since start: String?) async -> [String] {
         let configuration = services.relay.presentConfiguration
         var notes: [String] = []
@@ -114,7 +114,7 @@ extension MailQuery {
     }
 }
 
-/// One JSON object with the keys of several.
+/// Encodes several values as one JSON object with all their keys.
 private struct Combined: Encodable {
     private let parts: [any Encodable]
 

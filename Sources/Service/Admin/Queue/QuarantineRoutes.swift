@@ -88,7 +88,7 @@ extension AdminAPI {
         (action.ids, action.by, action.reason) = (
             [id.description], request.attribution.by, "quarantine \(verb.rawValue)"
         )
-        // The owner may be taking over, or may not have heard of the release yet.
+        // Retry, because the message's owner may still be taking over, or may not have seen the release yet.
         for _ in 0..<25 {
             let found = try await QueueService(services).list(.init(), ids: [id.description], limit: 1)
             if found.messages.isEmpty, found.silent.isEmpty { return "is no longer queued" }

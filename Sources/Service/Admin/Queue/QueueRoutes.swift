@@ -4,7 +4,7 @@ internal import NodeServices
 internal import Primitives
 internal import QueueControl
 
-/// Reads the requests about queued messages.
+/// The routes that list, show and act on queued messages.
 extension AdminAPI {
     func list(_ request: HTTPRequest) async throws(ServiceError) -> QueueListAnswer {
         let after = try request.value("after").map { text throws(ServiceError) in try Parse.id(text, "after") }

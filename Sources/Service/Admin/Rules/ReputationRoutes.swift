@@ -42,8 +42,8 @@ extension AdminAPI {
         var answer = ReputationAnswer(
             holds: holds.map { "mail \($0.words) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)" })
         if verb == .cancel, !isDryRun { try await campaigns(request).cancelBroadcasts(in: scopes) }
-        // The rules stay until their mail is dealt with, so that a failure leaves the problem in `status`. A cancellation
-        // includes deferred mail, which a rule holds only at its next try.
+        // Remove the hold rules only after acting on their mail, so that `status` still shows the problem after a failure.
+        // Cancelling also covers deferred mail, because a rule does not hold it until its next try.
         let isComplete = try await act(
             verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer)
         guard isComplete, !isDryRun else {
@@ -54,7 +54,7 @@ extension AdminAPI {
         let removals = holds.map { RecordWrite(key: $0.rule.key, value: nil) }
         try await confirm(
             services.records.write(removals, by: caller(request).name), as: .init("mail \(asked.words)"), request)
-        // More mail is held until every node has seen the removal. Sleep fails only on cancellation.
+        // Nodes keep holding mail until they see the removal, so wait and repeat. Sleep fails only on cancellation.
         try? await Task.sleep(for: .seconds(1))
         answer.done = try await act(verb, on: scopes, onlyHeld: true, isDryRun: false, request, &answer)
         answer.text =
@@ -80,7 +80,7 @@ extension AdminAPI {
                 action, for: Caller(name: caller.name, reason: caller.reason, origin: caller.origin, action: "queue"))
             answer.matched += result.matched
             answer.remaining += result.remaining
-            // The journals of a dead node have other owners.
+            // Only live nodes must respond, because a dead node's journals are taken over by others.
             let isUnanswered = await services.otherNodes().contains {
                 $0.status.isAlive && result.silent.contains($0.name)
             }

@@ -6,7 +6,7 @@ internal import NodeServices
 internal import Primitives
 
 /// Replicates `audit.db` before cluster version 3: a node sends each new entry to its peers, and fetches those that it missed.
-/// Released nodes lack the routes for lists of messages.
+/// Older releases lack the routes that list the messages affected by an audited action.
 extension AdminAPI {
     private static let path = "/api/v1/audit/messages"
     /// The most entries in one response of another node.
@@ -41,7 +41,7 @@ extension AdminAPI {
         return .json(DoneAnswer(text: ""))
     }
 
-    /// The list with the parameter `key`, or else all keys after the parameter `after`.
+    /// Returns the list of audited messages stored under the parameter `key`, or else the keys of all lists after `after`.
     func auditedMessages(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
         guard let key = request.value("key") else {
             return .json(try await services.audit.listKeys(after: request.value("after") ?? "").fromAudit())

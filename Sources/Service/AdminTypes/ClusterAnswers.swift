@@ -90,7 +90,7 @@ package struct EventsAnswer: Codable, Hashable, Sendable {
     }
 
     package var events: [Event]
-    /// The `after` of the next request.
+    /// Pass this as `after` in the next request.
     package var cursor: String
     package var silent: [String]
 

@@ -3,7 +3,7 @@ package import FoundationEssentials
 /// The body of the requests under `/api/v1/config`.
 package struct ConfigurationRequest: Codable, Sendable {
     package var text: String?
-    /// The content of files that `text` names, by their paths in it.
+    /// The content of each file that `text` refers to, keyed by its path as written there.
     package var files: [String: Data]?
     package var dryRun: Bool?
     package var by: String?

@@ -5,7 +5,7 @@ package struct ReputationAnswer: Codable, Sendable {
     /// Why the mail is held, one line for each rule.
     package var holds: [String]
     package var matched = 0
-    /// The messages beyond the limit of one request, which has to be repeated for them.
+    /// The number of messages beyond the limit of one request. Repeat the request to act on them.
     package var remaining = 0
     /// In a dry run: the id, sender, recipient and subject of a few messages.
     package var samples: [String] = []

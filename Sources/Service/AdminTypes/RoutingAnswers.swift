@@ -6,11 +6,11 @@ internal import Routing
 package struct ExplainAnswer: Codable, Hashable, Sendable {
     package struct Upstream: Codable, Hashable, Sendable {
         package var name: String
-        /// 0 for the route's upstreams, then its fallback tiers.
+        /// 0 for the route's primary upstreams; 1 and higher for its fallback tiers.
         package var tier: Int
         /// The configured weight.
         package var configured: Double
-        /// 0 to 1 each.
+        /// The factors that scale the configured weight, each from 0 to 1.
         package var health: Double
         package var reputation: Double
         package var headroom: Double
@@ -69,7 +69,7 @@ extension ExplainAnswer.Upstream {
     }
 }
 
-/// How far an upstream is trusted, as the asked node sees it.
+/// An upstream's trust scores, according to the responding node.
 package struct TrustAnswer: Codable, Hashable, Sendable {
     package struct Provider: Codable, Hashable, Sendable {
         package var name: String
@@ -79,11 +79,11 @@ package struct TrustAnswer: Codable, Hashable, Sendable {
         package var state: String
         package var returningPercent: Int?
         package var sinceSeconds: Double?
-        /// Results of the whole cluster, decayed.
+        /// Counts of delivery results across the cluster. Older results carry less weight.
         package var good: Double
         package var refused: Double
         package var refusedByFeedback: Double
-        /// Since the block began, not decayed.
+        /// Unweighted counts since the provider began to block the upstream.
         package var refusedInBlock: Int
         package var resultsInBlock: Int
         package var refusedInBlockByFeedback: Int

@@ -6,7 +6,7 @@ package struct SalvageAnswer: Codable, Hashable, Sendable {
     package struct Lost: Codable, Hashable, Sendable {
         package var node: String
         package var disk: String
-        /// When it was last heard; nil when this node has not heard it since its own start.
+        /// The time of the last contact with the lost node; nil if there was none since the responding node started.
         package var heard: String?
     }
 
@@ -35,7 +35,7 @@ extension SalvageAnswer {
     }
 }
 
-/// `POST /api/v1/salvage`: the disks to give up, which must be those of the plan.
+/// `POST /api/v1/salvage`: the disks to give up, which must match those that `GET /api/v1/salvage` lists.
 package struct SalvageRequest: Codable, Hashable, Sendable {
     package var lost: [SalvageAnswer.Lost]
     package init(lost: [SalvageAnswer.Lost]) { self.lost = lost }
@@ -49,7 +49,7 @@ extension StatusAnswer.JournalAnswer {
 }
 
 extension StatusAnswer {
-    /// When a node that is down was last heard.
+    /// The time of the last contact with a node that is down.
     fileprivate func lastHeard(of node: String) -> String? {
         guard let found = nodes.first(where: { $0.name == node }), !found.alive, let silent = found.silentSeconds,
             let now = WallTime(rfc3339: time)

@@ -6,7 +6,7 @@ package import SMTP
 package struct SendingAnswer: Codable, Equatable, Sendable {
     package struct Upstream: Codable, Equatable, Sendable {
         package var name: String
-        /// `host:port`; none for one that delivers to the recipients' own servers.
+        /// Each is `host:port`. Empty for an upstream that delivers directly to MX hosts.
         package var addresses: [String]
         /// The SPF mechanisms that a sender domain needs for this upstream, as configured.
         package var spf: [String] = []

@@ -2,9 +2,9 @@ internal import ClusterStatus
 internal import Node
 internal import Primitives
 
-/// A problem of `status`, as the channels get it.
+/// A problem from `baton status`, in the form that is sent to alert channels.
 struct Alert: Codable, Hashable, Sendable {
-    /// What stays the same while a problem lasts, whichever node reports it.
+    /// Identifies a problem for as long as it lasts, whichever node reports it.
     struct Key: Codable, Hashable, Sendable {
         var name, subject, severity: String
 
@@ -18,9 +18,9 @@ struct Alert: Codable, Hashable, Sendable {
     /// In Unix milliseconds.
     var started: Int64
     var ended: Int64?
-    /// Orders what different nodes have told a channel about this problem.
+    /// Increases with each notification about this problem. When nodes merge their ledgers, the highest version wins.
     var version: Int64 = 0
-    /// It returned soon after it had ended.
+    /// Whether the problem recurred soon after it was resolved.
     var isFlapping = false
 }
 

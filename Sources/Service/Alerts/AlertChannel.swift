@@ -21,10 +21,10 @@ struct AlertChannel: RecordValue, Equatable {
     var onlyDegraded: Bool
 
     var recordName: String { endpoint.name }
-    /// It omits a URL's path, which is the secret at Slack and at heartbeat services.
+    /// The destination for display. It omits a URL's path, which is a secret for Slack and heartbeat services.
     var target: String { format == .mail ? to.joined(separator: ", ") : endpoint.host }
 
-    /// Returns the reason for a failure. A webhook needs nothing of the node but its network.
+    /// Returns the error text, or nil on success. Unlike mail, a webhook needs only a working network on this node.
     func send(_ alerts: [Alert], _ services: NodeServices) async -> String? {
         let configuration = services.relay.configuration
         let notice = AlertNotice(alerts: alerts, cluster: configuration.cluster.name, node: configuration.node.name)

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// What a channel was told. The nodes exchange it, so that another can continue without repeating a notice.
+/// The alerts already sent to a channel. Nodes exchange their ledgers, so that another can take over without duplicates.
 struct AlertLedger: Codable, Sendable {
     private static let maximumOpen = 200
     private static let perNotice = 20
@@ -19,7 +19,7 @@ struct AlertLedger: Codable, Sendable {
         for alert in alerts where alert.version > told[alert.key]?.version ?? .min { told[alert.key] = alert }
     }
 
-    /// The beginnings and ends to send next. Record them once they are sent.
+    /// Returns the new and resolved alerts to send next. The caller must `record` them once they are sent.
     mutating func news(_ sightings: Sightings, onlyDegraded: Bool, at now: Now) -> [Alert] {
         let time = now.wall.milliseconds
         told = told.filter { $0.value.ended ?? time > time - AlertLedger.flapMemory.milliseconds }

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// One request or mail, in each format.
+/// One notification about a batch of alerts, rendered in each channel format.
 struct AlertNotice {
     let alerts: [Alert]
     let cluster, node: String

@@ -20,13 +20,12 @@ package struct AlertsAnswer: Codable, Sendable {
 /// `POST /api/v1/alerts`.
 package struct AddedAlertAnswer: Codable, Sendable {
     package var text: String
-    /// Only the format `json` is signed.
+    /// The signing secret. Nil unless the format is `json`, the only one that is signed.
     package var secret: String?
 }
 
-/// Manages the alert channels.
 package struct AlertService: Service {
-    /// The most channels, and the most addresses of one.
+    /// The limit on the number of channels, and on the mail addresses per channel.
     private static let maximumCount = 10
 
     package let services: NodeServices
@@ -49,7 +48,7 @@ package struct AlertService: Service {
         let (status, all) = await (services.state.status(), services.stored(AlertChannel.self))
         var channel = try AlertService.channel(request, by: caller.name, at: status.time)
         let name = channel.recordName
-        // An older node would count as a watcher, and send nothing.
+        // An older node could be selected to send alerts (`AlertWatch`), but would never send any.
         guard status.versions.mayWrite(3) else {
             throw ServiceError("alerts need cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
         }
@@ -67,7 +66,7 @@ package struct AlertService: Service {
         guard old != nil || all.count < AlertService.maximumCount else {
             throw ServiceError("the limit of \(all.count) alert channels is reached; remove one first", .conflict)
         }
-        // A changed channel has a new id, so that its new target hears of the open problems.
+        // A changed channel gets a new id, so that the unresolved alerts are sent to its new target.
         let writes = [channel.write] + (old.map { [OpenAlerts(recordName: $0.endpoint.id).removal] } ?? [])
         try await confirm(services.records.write(writes, by: caller.name), as: .init("\(name): \(channel.target)"))
         let caveat = "mail needs a majority, disk space and a working upstream, so add a channel with --url too; "

@@ -18,13 +18,13 @@ package final class AlertWatch: Sendable {
         let name: String
         var ledger = AlertLedger()
         var isSending = false
-        /// Whether every watcher has failed repeatedly.
+        /// Whether sending to this channel has failed repeatedly on every watching node.
         var isFailing = false
         var attempted: Instant?
     }
 
     private static let watchers = 3
-    /// How often a heartbeat is sent, and Alertmanager is reminded: it resolves an alert that is not repeated.
+    /// The interval between heartbeats, and between resends to Alertmanager, which resolves alerts that are not repeated.
     private static let repeatInterval = Duration.seconds(30)
 
     private let services: NodeServices
@@ -34,7 +34,7 @@ package final class AlertWatch: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    /// The response to a peer.
+    /// This node's ledgers by channel id, as the response to a peer's request.
     package var ledgers: HTTPResponse { .json(states.withLock { $0.mapValues(\.ledger) }) }
 
     package var problems: [Problem] {
@@ -137,12 +137,12 @@ package final class AlertWatch: Sendable {
         }
         guard var open = changed.map({ OpenAlerts(recordName: id, keys: $0) }) else { return }
         while open.write.value.count > ClusterRecords.maximumValue { open.keys.removeLast() }
-        // If this fails, a restart of all nodes at worst repeats a notice or omits an end.
+        // If this fails, a restart of all nodes at worst repeats an alert or omits its resolution.
         _ = await services.records.write([open.keys.isEmpty ? open.removal : open.write], by: "baton")
     }
 }
 
-/// The problems whose end a channel still has to be told, for a restart of all nodes.
+/// A channel's unresolved alerts. They are stored so that their resolution is still sent after all nodes restart.
 struct OpenAlerts: RecordValue {
     static let kind = "alert-open"
 

@@ -3,7 +3,7 @@ internal import Primitives
 
 /// The problems that one node has seen lately, and for how long.
 struct Sightings: Sendable {
-    /// What a planned drain, restart or upgrade causes.
+    /// The problems that are expected during a planned drain, restart or upgrade.
     private static let ofMaintenance: Set<Problem.Kind?> = [
         .noneMayFail, .noAnswer, .partition, .storeBehind, .versionSkew, .configurationSkew,
     ]
@@ -38,7 +38,7 @@ struct Sightings: Sendable {
     }
 
     func hasEnded(_ alert: Alert, at now: Instant) -> Bool {
-        // A node's death does not solve its problems.
+        // A problem is not resolved just because the nodes that reported it no longer respond.
         if !alert.nodes.isEmpty, silent.isSuperset(of: alert.nodes) { return false }
         return now - (seen[alert.key]?.last ?? start)
             >= (alert.isFlapping ? Sightings.flappingEndDelay : Sightings.endDelay)

@@ -37,7 +37,8 @@ struct AudienceSurvey: Sendable {
         let size = used.reduce(0) { $0 + $1.value.utf8.count } / Self.sizeStep
         let present = used.map { $0.flag == false ? "!" + $0.name : $0.name } + [String(size)]
         var key = present + used.filter { names[$0.name.lowercased()] == true }.map(\.value)
-        // Values such as dates can all differ, so half of the groups are left to tell only which values are present.
+        // Values such as dates can be unique per contact. Once half of the groups are used, group new contacts by which
+        // attributes they have, and no longer by their values.
         if groups.count >= Self.maximumGroups / 2, groups[key] == nil { key = present }
         if groups.count < Self.maximumGroups || groups[key] != nil { groups[key, default: (contact, 0)].count += 1 }
         contacts += 1

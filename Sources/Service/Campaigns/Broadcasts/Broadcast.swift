@@ -62,7 +62,7 @@ struct Broadcast: Sendable {
 
     var start: WallTime { definition.sendAt.flatMap { WallTime(rfc3339: $0) } ?? id.ulid.time }
 
-    /// Whether no node has reported on it lately.
+    /// Whether the broadcast is unfinished, and no node has written its progress within `silenceLimit`.
     var isOrphaned: Bool { !isFinished && now - updated > Broadcast.silenceLimit }
 
     var state: BroadcastAnswer.State {

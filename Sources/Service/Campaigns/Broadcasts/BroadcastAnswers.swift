@@ -11,7 +11,7 @@ package struct BroadcastRequest: Encodable, Sendable {
     package var restOf: String?
     /// Allows the broadcast even if a recent one had the same audience and template.
     package var again: Bool?
-    /// The count that the operator confirmed.
+    /// The audience size that the operator confirmed. The request fails if the size has changed.
     package var expectedContacts: Int?
     /// The recipients of a test.
     package var to: [String]?
@@ -63,7 +63,7 @@ package struct BroadcastAnswer: Codable, Sendable {
 /// `GET /api/v1/broadcasts`: newest first.
 package struct BroadcastsAnswer: Codable, Sendable {
     package var broadcasts: [BroadcastAnswer]
-    /// The `before` of the next page; nil on the last one.
+    /// Pass this as `before` to get the next page; nil on the last page.
     package var next: String?
 }
 
@@ -98,6 +98,6 @@ package struct BroadcastRecipients: Codable, Sendable {
     }
 
     package var recipients: [Recipient]
-    /// The `before` of the next page; nil on the last one.
+    /// Pass this as `before` to get the next page; nil on the last page.
     package var next: String?
 }

@@ -7,8 +7,8 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
     package var unsubscribed = 0, suppressed = 0, removed = 0
     /// Contacts whose message could not be rendered, or was rejected.
     package var failed = 0
-    /// Set once contacts have been postponed because their domain is suspended, until all are processed (`store.md`, 'Broadcasts').
-    /// The index of the next contact for each such domain, and for all `others`.
+    /// The index of the next contact for each suspended domain, and under the key `others` for all other domains. Set from the
+    /// first postponed contact until all contacts are processed (`store.md`, 'Broadcasts').
     var passes: [String: Int]?
 
     static let others = ""

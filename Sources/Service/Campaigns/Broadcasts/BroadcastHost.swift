@@ -31,10 +31,10 @@ package final class BroadcastHost: Sendable {
 
     func wake() { sleeper.wake() }
 
-    /// Notes an open or a click for the filters of segments.
+    /// Records an open or a click, for use in segment filters.
     package func noteActivity(_ event: MailEvent.Kind, by address: String, key: String, at time: WallTime) {
         if let kind = ContactActivity(rawValue: event.rawValue) { activity.add(kind, by: address, key: key, at: time) }
-        // A reader who blocks images has opened the message too.
+        // A click implies an open, even if the mail client blocked the tracking pixel.
         if event == .clicked { activity.add(.opened, by: address, key: key, at: time) }
     }
 
@@ -53,7 +53,7 @@ package final class BroadcastHost: Sendable {
         await withDiscardingTaskGroup { group in
             var pause = BroadcastHost.pauses.upperBound
             while !Task.isCancelled {
-                // Look at the runs first, because a step that ends later makes its journal's status stale.
+                // Read `runs` first. Otherwise a step could end between the reads, and the next would use a stale status.
                 let known = runs.withLock { $0 }
                 let producers = await relay.read { $0.producers(at: $1) }
                 for (id, run) in known where run != nil && !producers.contains(where: { $0.journal == id }) {

@@ -16,7 +16,7 @@ struct RemainingAudience: Sendable {
     }
 }
 
-/// Who got a broadcast, according to the message history, and who did not.
+/// Lists a broadcast's recipients from the message history, and finds the contacts that it did not reach.
 extension CampaignService {
     /// Far more than the messages that a broadcast makes in one millisecond.
     private static let recipientsPerPage = 2000
@@ -56,7 +56,7 @@ extension CampaignService {
             }, next: last.flatMap { WallTime(rfc3339: $0) }.map { ($0 + .milliseconds(isDivisible ? 0 : -1)).rfc3339 })
     }
 
-    /// In case of doubt a contact is left out, so that nobody gets both broadcasts.
+    /// The contacts that a cancelled broadcast did not reach. Uncertain ones are omitted, so that nobody is mailed twice.
     func rest(of broadcast: Broadcast, _ store: BroadcastStore) async throws(ServiceError) -> RemainingAudience {
         let (id, cursor, definition) = (broadcast.id, broadcast.progress.cursor, broadcast.definition)
         guard broadcast.isCancelled else {

@@ -18,7 +18,7 @@ struct BroadcastReports {
         if let saved, services.history == nil { return saved }
         let answer = try await HistoryService(services).totals(query)
         if let saved, saved.total.accepted > answer.total.accepted {
-            // A few missing rows were erased, which must not freeze the report.
+            // Use the saved report if the history is incomplete, but not if it lacks only a few rows, as after an erasure.
             let isExpired = answer.remembered ?? "" > broadcast.start.rfc3339
             if isExpired || !answer.silent.isEmpty || answer.total.accepted * 2 < saved.total.accepted { return saved }
         }

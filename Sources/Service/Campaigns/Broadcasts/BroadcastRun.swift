@@ -9,7 +9,7 @@ internal import SendingAPI
 
 /// Sends one broadcast while this node owns its journal. All that another owner needs is in the journal and the store.
 struct BroadcastRun {
-    /// The most messages that may be waiting for their first delivery attempt, or be in it.
+    /// The maximum number of messages whose first delivery attempt has not finished.
     private static let window = 500
     private static let batchSize = 100
     /// Limits the queue, since `window` ignores deferred mail: this many unfinished messages, plus one per four finished ones.
@@ -223,7 +223,7 @@ struct BroadcastRun {
         return Set(waiting.compactMap { if case .toDomain(let domain) = $0.subject { domain } else { nil } })
     }
 
-    /// The outcomes of as many of the contacts as fit into a batch; nil for one who has unsubscribed.
+    /// Prepares messages for as many contacts as fit into a batch. The outcome is nil for an unsubscribed contact.
     private mutating func prepare(_ contacts: [Contact], of broadcast: Broadcast) async throws(ServiceError)
         -> [BulkSender.Outcome?]
     {
@@ -253,7 +253,7 @@ extension String {
 }
 
 extension Broadcast {
-    /// A scheduled broadcast does not start by a clock that no majority has confirmed (`protocol.md`, 'Time').
+    /// Whether a scheduled broadcast must wait until a majority of the nodes agree on the time (`protocol.md`, 'Time').
     fileprivate var awaitsAgreedTime: Bool {
         definition.sendAt != nil && progress.cursor.position == 0 && Clock.agreedWall() == nil
     }

@@ -32,7 +32,7 @@ extension CampaignService {
                 "another broadcast to \(list.name) is being started; see baton broadcast list", .conflict)
         }
         defer { host.relay.release(claim) }
-        // Fetch the broadcast of the claim's last holder.
+        // Catch up, so that the duplicate check sees any broadcast that the previous holder of the claim started.
         try await services.waitForStore()
         let overlaps = try await checkAgainstOthers(draft.definition, isRepeatAllowed: asked.again == true, store)
         if let expected = asked.expectedContacts, expected != draft.definition.contacts {
@@ -55,13 +55,15 @@ extension CampaignService {
         return answer
     }
 
-    /// Stores the broadcast, then opens its journal. Only this call opens one, so there is at most one, and never without its data.
+    /// Stores the broadcast, then opens its journal. No other code opens a broadcast's journal, so there is at most one, and it
+    /// never exists without the stored broadcast.
     private func start(_ broadcast: Broadcast, _ draft: Draft, isRepeatAllowed: Bool, _ store: BroadcastStore)
         async throws(ServiceError)
     {
         var outcome = try await store.create(broadcast, draft.content, audience: draft.selection.ids)
         if outcome == .done {
-            // A paused node can lose its claim. Of two that have both stored a broadcast, at least one finds the other here.
+            // Check again, because a paused node can lose its claim on the list. If two nodes have each stored a broadcast, at
+            // least one of them sees the other's here.
             do throws(ServiceError) {
                 try await services.waitForStore()
                 try await checkAgainstOthers(

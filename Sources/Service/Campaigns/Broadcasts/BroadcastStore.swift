@@ -27,7 +27,7 @@ package struct BroadcastStore: Sendable {
     /// Only the `active` part has this far-future expiry, so the store's expiry index lists exactly the unfinished broadcasts.
     private static let never = WallTime(milliseconds: 1 << 50)
 
-    /// How long the audience of a cancelled broadcast is kept, for sending to the rest.
+    /// How long a cancelled broadcast's audience is kept, so that the contacts that it did not reach can still be mailed.
     static let restRetention = Duration.days(30)
 
     let store: Store
@@ -171,7 +171,7 @@ package struct BroadcastStore: Sendable {
         try await store.change { _ throws(DatabaseError) in ([entry], ()) }
     }
 
-    /// Records the final progress, and removes what only sending needs.
+    /// Records the final progress, and removes the entries that are needed only while sending.
     func finish(_ broadcast: Broadcast, _ progress: Broadcast.Progress, keepingAudience: Bool = false)
         async throws(ServiceError) -> RecordOutcome
     {

@@ -31,7 +31,7 @@ struct ConsentChange {
         }
         if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
         let present = try await store.find(subjects.flatMap(scopes))
-        // An export shows an entry for all lists like one for this list, and importing it must not make a copy.
+        // An export shows an opt-out from all lists as one from this list. Reimporting it must not add a second entry.
         let new = optOuts.filter { $1.following(present[$0]) != present[$0] && $1 != present[scopes($0)[1]] }.map {
             (subject: $0, optOut: $1)
         }

@@ -39,7 +39,8 @@ final class ActivityBuffer: Sendable {
         let contact: String
     }
 
-    /// The most pending entries. It is reached while the store is unwritable (see `status`); the rest is only in the event log.
+    /// The limit on pending entries, which is reached only while the store is unwritable (see `status`). Further activity is
+    /// recorded only in the event log.
     private static let capacity = 100_000
     private static let perTransaction = 2000
 

@@ -32,7 +32,7 @@ package struct ContactAnswer: Codable, Sendable {
 /// `GET /api/v1/lists/NAME/contacts`
 package struct ContactsAnswer: Codable, Sendable {
     package var contacts: [ContactAnswer]
-    /// The `after` of the next page; nil on the last one.
+    /// Pass this as `after` to get the next page; nil on the last page.
     package var next: String?
 }
 
@@ -43,7 +43,7 @@ package struct ContactsChange: Codable, Sendable {
         package var text: String
     }
 
-    /// The most contacts in one request, and in one list.
+    /// `maximumCount` limits the contacts per request, and `maximumInList` those per list.
     package static let maximumCount = 5000
     package static let maximumInList = 5_000_000
 
@@ -53,9 +53,9 @@ package struct ContactsChange: Codable, Sendable {
     package var added = 0, updated = 0, removed = 0, unchanged = 0
     /// The unsubscribes that the request recorded.
     package var unsubscribed = 0
-    /// Those of `unsubscribed` that a later opt-in can end. Nodes before 0.3.0 omit this and the next two.
+    /// How many of `unsubscribed` a later opt-in can undo. Nodes before 0.3.0 omit this, `optedIn` and `stillUnsubscribed`.
     package var neverSubscribed: Int?
-    /// The contacts who had never subscribed, and now have.
+    /// The number of never-subscribed contacts that the request opted in.
     package var optedIn: Int?
     /// The contacts whom the request does not unsubscribe, but who get no mail because of an earlier opt-out.
     package var stillUnsubscribed: Int?
@@ -66,7 +66,7 @@ package struct ContactsChange: Codable, Sendable {
 package struct SegmentPreview: Codable, Sendable {
     /// Nil for the whole list.
     package var filter: String?
-    /// The size of the list, and of the segment.
+    /// `contacts` is the size of the list, and `matched` the size of the segment.
     package var contacts, matched: Int
     /// Those of `matched` who have unsubscribed.
     package var unsubscribed: Int

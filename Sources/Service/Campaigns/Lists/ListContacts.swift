@@ -6,7 +6,6 @@ internal import Relay
 internal import SQLiteDatabase
 internal import Submission
 
-/// The contacts of a list.
 extension CampaignService {
     private static let maximumLists = 100
     private static let maximumPage = 2000

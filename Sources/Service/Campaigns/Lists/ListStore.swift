@@ -153,7 +153,7 @@ struct ListStore: Sendable {
         }
     }
 
-    /// Removes those that exist, on this node, and returns their number.
+    /// Removes these contacts from this node's store, and returns how many of them existed.
     func remove(_ ids: [String], from collection: String, dryRun: Bool = false) async throws(ServiceError) -> Int {
         try await store.change { file throws(DatabaseError) in
             let present = try file.entries(Array(Set(ids)), in: collection).filter { !$0.value.isEmpty }

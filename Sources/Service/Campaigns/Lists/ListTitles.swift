@@ -2,7 +2,8 @@ package import NodeServices
 internal import Primitives
 internal import Store
 
-/// The public titles of lists, by API key and list name. Like an unsubscribe, a title needs no list of contacts: a message can name any list.
+/// The store collection of lists' public titles, by API key and list name. As with unsubscribes, the contact list need not exist,
+/// because a message can name any list.
 private let titles = "list-titles"
 
 extension NodeServices {

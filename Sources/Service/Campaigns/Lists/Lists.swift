@@ -148,6 +148,6 @@ extension CampaignService {
 }
 
 extension ListID {
-    /// For the audit log.
+    /// The list's name in the audit log.
     var subject: String { "\(name) of \(key)" }
 }

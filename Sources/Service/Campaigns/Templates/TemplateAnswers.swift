@@ -37,9 +37,9 @@ package struct TemplateRequest: Codable, Sendable {
     package var ids: [String]?
     package var tag: String?
     package var content: TemplateContent?
-    /// The members of `content` to take from the newest version, if there is one.
+    /// The fields of `content` to copy from the newest stored version, if there is one.
     package var keep: [String]?
-    /// For a preview: a number or a tag, and a JSON object as text.
+    /// For a preview: `version` is a number or a tag, and `data` holds the template variables as a JSON object.
     package var version, data: String?
     package var by: String?
 
@@ -48,7 +48,7 @@ package struct TemplateRequest: Codable, Sendable {
 
 package struct SavedTemplate: Codable, Sendable {
     package var template: TemplateVersion
-    /// False if the newest version was the same already.
+    /// False if the newest stored version was already identical.
     package var changed: Bool
     /// The old versions that were deleted to stay within the limit on versions.
     package var deletedVersions: [Int]

@@ -33,7 +33,7 @@ package struct TemplateStore: Sendable {
         "\(owner ?? "all keys")\t" + (name.isEmpty ? "" : name + "\t")
     }
 
-    /// By owner and name, newest first.
+    /// All versions, sorted by owner and name, and then newest first.
     func all() async throws(ServiceError) -> [Entry] { try await entries(prefix: "") }
 
     package func all(of owner: String?) async throws(ServiceError) -> [Entry] {
@@ -114,7 +114,7 @@ package struct TemplateStore: Sendable {
                 collection: TemplateStore.ids, key: TemplateStore.prefix(version.key, $0),
                 value: Array(version.name.utf8))
         }
-        // The content comes first in the log, so other nodes have it when they see the version.
+        // Write the content first, so that it is replicated before the version entry that refers to it.
         let entries = try [
             StoreEntry(key, in: TemplateStore.contents, json: content),
             StoreEntry(key, in: TemplateStore.versions, json: version),

@@ -149,7 +149,7 @@ package struct ClusterProblems {
         func distance(_ seconds: Double) -> String {
             "\(Duration.seconds(abs(seconds).rounded()).short) \(seconds > 0 ? "ahead of" : "behind")"
         }
-        // Where a majority has decided, name the nodes that it overrules, whichever node is asked.
+        // If a majority agrees on the time, report the nodes that deviate from it, so that every node reports the same.
         let corrected = live.filter { $0.clockCorrectionSeconds != nil }
         let own = corrected.first { $0.name == status.from }?.clockCorrectionSeconds ?? 0
         let off = live.filter { node in
@@ -214,7 +214,7 @@ package struct ClusterProblems {
             you: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
     }
 
-    /// Every node is alive, yet some journal depends on all of its remaining copies. `node-down` covers the other case.
+    /// Reports that no node may fail although all are alive. If one is down, `node-down` is reported instead.
     private var noneMayFail: ProblemAnswer? {
         let copies = status.copies
         guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, down.isEmpty else { return nil }
@@ -285,7 +285,7 @@ package struct ClusterProblems {
     private var configurations: ProblemAnswer? {
         let known = live.filter { !$0.configuration.isEmpty }
         func difference(_ digest: (StatusAnswer.NodeAnswer) -> String?) -> String? {
-            // Digests are comparable only within a version, and under the same key.
+            // Digests are comparable only between nodes that run the same version and use the same HMAC key.
             let comparable = Dictionary(grouping: known.filter { digest($0) != nil }) {
                 [$0.version, digest($0)?.split(atLast: ":")?.before]
             }

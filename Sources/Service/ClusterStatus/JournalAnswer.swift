@@ -11,7 +11,7 @@ extension StatusAnswer {
             package var acknowledged: UInt64?
             package var lagBytes: UInt64?
             package var alive: Bool
-            /// Its node has another disk now, so the copy is gone.
+            /// Whether the copy is lost because its node's disk was replaced.
             package var lost: Bool
         }
 

@@ -19,7 +19,7 @@ extension StatusAnswer {
         package var journals: Int
         /// By how much its copies of other nodes' journals lag.
         package var copyLagBytes: UInt64?
-        /// Whether its store has all that the other live nodes have; absent before cluster version 2.
+        /// Whether its store has caught up with the other live nodes; absent before cluster version 2.
         package var storeCurrent: Bool?
         package var syncP99Seconds: Double?
         package var diskFreeBytes: UInt64?
@@ -32,27 +32,27 @@ extension StatusAnswer {
         package var silentSeconds: Double?
         /// Its port refuses connections: the process is gone.
         package var provedDead: Bool
-        /// How far its system clock is ahead of that of the node that responds.
+        /// How far its system clock is ahead of the responding node's.
         package var clockOffsetSeconds: Double?
-        /// What it adds to its system clock to follow the majority's; absent if nothing.
+        /// The offset that it adds to its system clock to match the majority's time; absent if there is none.
         package var clockCorrectionSeconds: Double?
-        /// Whether a majority of the clocks has agreed since it started; absent for released versions.
+        /// Whether a majority of the nodes have agreed on the time since it started; absent for older releases.
         package var timeAgreed: Bool?
         package var address: String
         package var zone: String
         package var disk: String
         package var protocols: String
         package var configuration: String
-        /// A checksum for each section that `configuration` covers; nil for released versions.
+        /// A checksum for each section that `configuration` covers; nil for older releases.
         package var configurationSections: [String: String]?
         package var certificateExpiry: String?
-        /// `ok`, `warning` or `critical`, for its most urgent certificate; nil for released versions.
+        /// `ok`, `warning` or `critical`, for its most urgent certificate; nil for older releases.
         package var certificateUrgency: String?
         /// Nil if it keeps no history, or runs a release that does not copy it.
         package var history: HistoryProgress?
     }
 
-    /// Another node as the one that answers sees it (`scope=local` only).
+    /// The responding node's view of one peer (`scope=local` only).
     package struct PeerAnswer: Codable, Hashable, Sendable {
         package var name: String
         package var disk: String

@@ -3,7 +3,7 @@ internal import Node
 extension ProblemAnswer.Action {
     /// The remedy for a problem as an API request; nil if it lies outside Baton, as with disks, networks and accounts.
     init?(_ problem: Problem, nodes: [String]) {
-        // For an upstream at a provider, the subject names both.
+        // If the problem is limited to one provider, its subject is `UPSTREAM at PROVIDER`.
         let upstream = problem.subject.map { subject in
             problem.provider.flatMap { subject.removing(suffix: " at \($0)") } ?? subject
         }

@@ -8,7 +8,7 @@ package struct RuleAnswer: Codable, Hashable, Sendable {
     package var value: String
     /// Limits a user or client rule to mail for this mailbox provider or recipient domain.
     package var provider: String?
-    /// With `sender`: the mail that is held for its reputation.
+    /// For a `sender` rule: which mail is held because of its sender's reputation.
     package var sender: SenderScope?
     /// `reject`, `hold` or `redirect`.
     package var action: String

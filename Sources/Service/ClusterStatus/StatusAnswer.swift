@@ -52,7 +52,7 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var takeovers: [TakeoverAnswer]
     package var upstreams: [UpstreamStatus]
     package var journals: [JournalAnswer]
-    /// Only between nodes, in place of `journals`.
+    /// A compact form of `journals`, which replaces it in responses between nodes.
     package var journalGroups: [JournalGroup]?
     package var peers: [PeerAnswer]?
     package var drainedNodes: [String]

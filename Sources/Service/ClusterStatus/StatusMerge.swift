@@ -2,9 +2,9 @@ internal import Node
 
 /// Merges the nodes' reports on themselves and on each other into one status.
 package struct StatusMerge {
-    /// The node that is asked comes first.
+    /// The report of the node that received the request comes first.
     let reports: [StatusAnswer]
-    /// Alive, but did not answer this request.
+    /// The nodes that are alive, but did not respond to this request.
     let silent: [String]
     /// Seconds by which others' wall clocks are ahead of the first report's.
     let clockOffsets: [String: Double]
@@ -107,7 +107,7 @@ package struct StatusMerge {
         let storing = live.subtracting(stalledNodes)
         copies.fewest = min(copies.wanted, storing.count)
         copies.mayFail = copies.wanted == 1 ? 0 : copies.fewest - copies.needed
-        // Each node knows best whether its copy is whole.
+        // Use each node's own report to decide whether its copy is damaged.
         var damaged: [String: Set<String>] = [:]
         for report in reports {
             for journal in report.journals where !journal.whole { damaged[journal.id, default: []].insert(report.from) }

@@ -25,7 +25,7 @@ package struct VersionAnswer: Codable, Hashable, Sendable {
 
     init(_ reports: [VersionAnswer?], _ nodes: [StatusAnswer.NodeAnswer]) {
         let announced = nodes.map { ($0, VersionGate.announced($0.protocols)) }
-        // A node that reports no version is of a build that knows only the first.
+        // A node that reports no version runs a build that supports only cluster version 1.
         active = reports.map { $0?.active ?? 1 }.min() ?? 1
         newest = announced.compactMap { $1?.upperBound }.max() ?? active
         // The highest version that any node has switched to. It becomes active once every live node has switched.

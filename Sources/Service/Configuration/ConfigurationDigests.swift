@@ -7,9 +7,9 @@ internal import SMTP
 
 /// Checksums of the settings that should be the same on all nodes, for the problem `configuration-skew`.
 extension Configuration {
-    /// What a node announces about its configuration. `sections` has the form `routes=1f3a upstreams=9c01`.
+    /// The configuration checksums that a node gossips. `sections` has the form `routes=1f3a upstreams=9c01`.
     ///
-    /// Released nodes compare `configuration` as a whole, so it must keep its meaning. `settings` continues `sections`.
+    /// Older releases compare only `configuration`, so it must cover just `sections`. Further checksums go into `settings`.
     package var gossip: [String: String] {
         let sections = sharedSections.map { "\($0.key)=\(checksum($0.value))" }.joined(separator: " ")
         let settings = (otherSharedSettings + secretDigests).map { "\($0)=\($1)" }.joined(separator: " ")
@@ -25,7 +25,7 @@ extension Configuration {
         "delivery", "senderReputation", "rewrite", "recipients", "dkim", "dns",
     ]
 
-    /// Every setting that is not omitted, so that a new one is compared too.
+    /// Checksums of all settings that are not in `omitted`, so that newly added settings are compared automatically.
     private var otherSharedSettings: [(String, String)] {
         var shared = self
         if smtp.postmaster == "postmaster@\(smtp.hostname)" { shared.smtp.postmaster = "" }

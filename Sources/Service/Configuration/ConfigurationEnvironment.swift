@@ -4,7 +4,7 @@ internal import Platform
 internal import Primitives
 
 extension Configuration {
-    /// Takes the place of a file's path for a node that `BATON_…` variables configure.
+    /// The placeholder for the configuration file's path when `BATON_…` variables configure the node.
     package static let environmentPath = "(environment)"
 
     package static var isInEnvironment: Bool {
@@ -30,7 +30,7 @@ extension Configuration {
         let text = withoutNulls(settings.document(hasUser: user != nil)).bytes
         var reading = addingFiles(to: read(text), text, directory: "")
         if let user { reading.configuration?.smtp.users[user.name] = user }
-        // A variable that cannot be read would be reported again as a missing setting.
+        // If a variable is unreadable, drop the parser's errors, which would report it again as a missing setting.
         reading.errors = settings.report.errors.isEmpty ? reading.errors.map(settings.renamed) : settings.report.errors
         reading.warnings = settings.misspellings + reading.warnings.map(settings.renamed)
         if !reading.errors.isEmpty { reading.configuration = nil }
@@ -40,7 +40,7 @@ extension Configuration {
 
 /// Translates `BATON_…` variables into the text of a configuration file, so that both are validated alike.
 private final class EnvironmentSettings {
-    /// The same for each reload, which would otherwise report a changed user.
+    /// The password salt is fixed per process, because a new one would make each reload report a changed user.
     private static let salt = randomBytes(16)
     let report = ConfigurationReport()
     /// The variables that were looked up, and the setting that each provides.
@@ -56,7 +56,7 @@ private final class EnvironmentSettings {
         let smtp: JSON = [
             "hostname": text("BATON_HOSTNAME", "smtp.hostname") ?? Self.hostname,
             "listeners": [listener(hasUser: hasUser, hasCertificate: certificate != nil)],
-            // Not even loopback by default: outside clients have that address behind a sidecar or a port forwarder.
+            // Loopback is not trusted by default: behind a sidecar or port forwarder, external clients have that address.
             "relayFrom": list("BATON_RELAY_FROM", "smtp.relayFrom"),
             "senderDomains": list("BATON_SENDER_DOMAINS", "smtp.senderDomains"),
         ]
@@ -171,7 +171,7 @@ private final class EnvironmentSettings {
         return ConfigurationProblem(path: name, line: 0, text: text)
     }
 
-    /// Only near misses, because Kubernetes sets variables such as `BATON_PORT` for a service named baton.
+    /// Warns only about names close to known ones, because Kubernetes sets others, such as `BATON_PORT` for a service "baton".
     var misspellings: [ConfigurationProblem] {
         let names = known.compactMap { $0.name.removing(prefix: "BATON_") }
         return ProcessEnvironment.names.compactMap { variable in

@@ -7,7 +7,7 @@ extension Configuration {
     /// A larger file is assumed not to be a configuration file.
     package static let maximumFileSize = 1 << 20
 
-    /// Files to read in place of others, to validate a change before it is made.
+    /// Maps paths to temporary files that are read instead, so that a change can be validated before it is made.
     @TaskLocal package static var drafts: [String: String] = [:]
 
     /// Reads and checks a file and the files that it names. Relative paths inside it are relative to it.

@@ -28,7 +28,7 @@ extension Configuration {
             report.error("", error.place, error.text)
             return (configuration, report)
         }
-        // Opt-in, because `${` is ordinary text in other files.
+        // Variable expansion is opt-in, because files that do not use it may contain a literal `${`.
         if case .object = root.kind, ConfigurationSection(anyKeysOf: root, at: "", report)?.boolean("variables") == true
         {
             var expansion = VariableExpansion(report: report, lookUp: ProcessEnvironment.value)

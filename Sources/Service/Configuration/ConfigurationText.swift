@@ -6,9 +6,9 @@ package struct ConfigurationText: Sendable {
     let key: String
     let value: JSON5
     var children: [ConfigurationText] = []
-    /// The space and comments before the entry, before its closing bracket, and on the rest of its last line.
+    /// White space and comments: `before` the entry, `inside` its closing bracket, and `after` it on its last line.
     var before: ArraySlice<UInt8>, inside: ArraySlice<UInt8> = [], after: ArraySlice<UInt8> = []
-    /// The key with the opening bracket, or with the value if that has no brackets.
+    /// The text from the key through the opening bracket, or through the value if it is a scalar.
     var opening: ArraySlice<UInt8>
     private var closing: ArraySlice<UInt8> = []
     private var comma: ArraySlice<UInt8>

@@ -27,7 +27,7 @@ struct JSON5: Sendable {
     /// Byte offsets in the text, for `ConfigurationText`.
     struct Extent: Sendable {
         var value = 0..<0
-        /// The value with its key and its comma.
+        /// The range of the whole entry: key, value and trailing comma.
         var entry = 0..<0
     }
 

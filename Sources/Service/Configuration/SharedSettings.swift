@@ -2,16 +2,16 @@ package import FoundationEssentials
 internal import Platform
 internal import Primitives
 
-/// The split of a configuration into the settings that belong to one node and those that all nodes share.
+/// Separates node-local settings from those that all nodes share.
 ///
-/// Paths omit the positions in lists.
+/// Setting paths in this file omit list indices.
 extension ConfigurationText {
     /// Local settings that are never copied to another node.
     private static let identity: Set = [
         ".node", ".cluster.listen", ".cluster.advertise", ".smtp.hostname", ".upstreams.helo",
         ".upstreams.sourceAddresses", ".dns.servers",
     ]
-    /// Local settings that are copied to a node that lacks them, by path or by key.
+    /// The paths or keys of local settings that are copied only to nodes that lack them.
     private static let inherited: Set = [
         ".cluster.name", ".cluster.peers", ".cluster.secretFiles", ".smtp.listeners.address", ".smtp.certificates",
         ".variables", "listen", "certificateFile", "privateKeyFile",
@@ -28,10 +28,10 @@ extension ConfigurationText {
     /// This node's file with the shared settings of another file.
     package func adoptingSharedSettings(of other: Self) throws(ConfigurationProblem) -> Self {
         var result = self
-        // In the merged text, a comment can attach to a neighbouring entry. Settle that now, so a repetition changes nothing.
+        // Reparsing can attach a comment to a neighbouring entry. Repeat until the text is stable, so the merge is idempotent.
         for _ in 0..<4 {
             var merged = Self.merge(result, other, at: "") ?? result
-            // The comments around the settings usually describe the node.
+            // Keep this file's leading and trailing comments, which usually describe the node.
             (merged.before, merged.after) = (before, after)
             if merged.bytes == result.bytes { break }
             result = try Self(merged.bytes)
@@ -50,11 +50,11 @@ extension ConfigurationText {
             var unmatched = Dictionary(owned.map { ($0.key, $0) }) { first, _ in first }
             result.children = given.compactMap { merge(unmatched.removeValue(forKey: $0.key), $0, at: path) }
             for (index, child) in owned.enumerated() where unmatched[child.key] != nil {
-                // Outside the sections, such as in an upstream's `feedback`, local settings go with their object.
+                // If a nested object, such as an upstream's `feedback`, was removed, drop its local settings too.
                 guard path.isEmpty || !child.isObject, let local = merge(child, nil, at: path) else { continue }
                 result.children.insert(local, at: min(index, result.children.count))
             }
-            // The node does not offer this service.
+            // Omit the section if this node has no listener for the service.
             if [".api", ".tracking"].contains(path), result["listen"] == nil, new?["listen"] != nil { return nil }
             if result.children.isEmpty, new?.children.isEmpty != true { return nil }
         } else if let new {
@@ -72,7 +72,7 @@ extension ConfigurationText {
         return result
     }
 
-    /// Finds the node's own version of each item of this list.
+    /// Pairs each item of this list with the corresponding item, if any, of the node's own list.
     private func pairItems(with owned: [Self]) -> [(own: Self?, new: Self)] {
         var pairs: [(own: Self?, new: Self)] = children.map { (nil, $0) }
         var unmatched = Set(owned.indices)
@@ -87,7 +87,7 @@ extension ConfigurationText {
         match { $0["name"]?.string ?? $0["address"]?.string ?? $0.content }
         guard key == "listeners" else { return pairs }
         match { $0.address?.after }
-        // Nodes on one machine use different ports.
+        // Match the remaining listeners by TLS mode, because nodes on one machine use different ports.
         match { $0["address"]?.isWildcard == true ? nil : $0["tls"]?.string == "implicit" ? "smtps" : "smtp" }
         // A new listener on the other host's address gets the corresponding address of this host.
         for index in pairs.indices where pairs[index].own == nil {
@@ -134,7 +134,7 @@ extension ConfigurationText {
         namedFiles.reduce(into: [:]) { $0[$1.path] = $1.location(beside: configuration).flatMap(Self.content) }
     }
 
-    /// Nil unless it is a readable regular file of a size that a setting can accept.
+    /// Nil unless the path is a readable regular file of at most 64 MiB. No setting accepts a larger one.
     package static func content(of path: String) -> Data? {
         guard unreadable(path) == nil, let file = try? OpenFile(path, .read), let size = try? file.size,
             size <= 64 << 20

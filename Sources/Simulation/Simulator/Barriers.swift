@@ -130,7 +130,7 @@ extension Simulation {
             guard let message = oracle.messages[id], message.isPromised, message.isPending, !message.isDamaged else {
                 return false
             }
-            // For the null sender, consider only the first upstream: no other is on its route in every plan.
+            // For the null sender, consider only the first upstream, the only one that every plan routes such mail to.
             return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains { upstream in
                 !upstream.everLacked(message) && nodes.contains { upstream.barriers[$0] == nil }
                     && message.recipients.contains {

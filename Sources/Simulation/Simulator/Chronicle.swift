@@ -41,7 +41,8 @@ final class Chronicle {
     private(set) var newestEpoch: UInt64?
     var committedEpoch: UInt64 = 0
     var isRetired = false
-    /// Events are collected up to `collected`. `marked` has the messages with events, and `uncollected` their later frames.
+    /// `collected` is the offset up to which events are collected. `marked` holds the messages that generate events, and
+    /// `uncollected` their frames after that offset.
     var collected: UInt64 = 0
     var marked: Set<MessageID> = []
     var uncollected: [(end: UInt64, id: MessageID)] = []
@@ -266,7 +267,7 @@ extension Simulation {
         let count = min(file.frames.count, chronicle.committed.count)
         while agreed < count, file.frames[agreed] == chronicle.committed[agreed] { agreed += 1 }
         if agreed != file.agreed { disk.files[id]?.agreed = agreed }
-        // Until a witness is heard, an acknowledgement from before the revert may still commit a frame that this copy lacks.
+        // Until a peer has reported the revert, an earlier acknowledgement may still commit a frame that this copy lacks.
         if disk.reverts > 0, !awaitsWitness, agreed == chronicle.committed.count { disk.revertedJournals.remove(id) }
         return disk.files[id]
     }

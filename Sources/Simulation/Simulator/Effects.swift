@@ -70,7 +70,7 @@ extension Simulation {
             chronicles[journal]?.isSetAside = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
         case .rescue(let journal):
-            // With a witness in time, no copy that is still needed may be set aside. Otherwise only the mail is checked.
+            // A needed copy may be set aside only if the revert was detected late. In that case, check only the mail.
             if isWitnessLate {
                 chronicles[journal]?.isDamaged = true
                 return

@@ -29,7 +29,7 @@ package enum Fault: String, Hashable, Sendable, CaseIterable {
     case rollingRestart = "rolling restart"
     case wholeOutage = "all nodes killed at once"
     case egress = "upstreams unreachable from some nodes"
-    /// These two are enabled only by `Plan.useStaleNodes`.
+    /// `revertedDisk` and `longAbsence` are enabled only by `Plan.useStaleNodes`.
     case revertedDisk = "disk reverted to a snapshot"
     case longAbsence = "long absence"
     /// Used only in a negative test, never drawn from a seed.

@@ -33,7 +33,7 @@ struct Incident: CustomStringConvertible {
             let words = (0..<random.number(1...8)).compactMap { _ in
                 random.pick(wordings).text.split(whereSeparator: { $0 <= 0x20 }).randomElement(using: &random)
             }
-            // Such a status, as qmail writes it, would make the reply concern the recipient.
+            // Drop qmail's `(#5.1.x)` status codes, which would turn the reply into a rejection of the recipient.
             .filter { !$0.starts(with: "(#5.1.".utf8) }
             let code = random.pick([421, 450, 451, 451, 452, 454, 500, 503, 530, 550, 550, 552, 553, 554, 554])
             let (subject, detail) = (UInt16(random.pick([0, 3, 4, 5, 6, 7])), UInt16(random.number(0...8)))

@@ -3,8 +3,8 @@ import Primitives
 import Routing
 import SMTP
 
-/// One upstream has an incident while another works. Checks the goal of `ops/docs/failover.md`: whatever the failing one says
-/// or does, 99 % of the mail leaves within 15 s, `status` names it, and no healthy upstream is ejected.
+/// A run in which one upstream fails while another works. Checks the goal of `ops/docs/failover.md` for any kind of failure: 99 %
+/// of the mail leaves within 15 s, `status` names the failing upstream, and no healthy one is ejected.
 package struct IncidentRun {
     private static let deadline = Duration.seconds(15)
     private static let reportDeadline = Duration.seconds(30)
@@ -62,7 +62,8 @@ package struct IncidentRun {
         var delivered: [MessageID: Instant] = [:]
         simulation.onDelivery = { [unowned simulation] id, _, _ in delivered[id] = delivered[id] ?? simulation.clock }
         let length = min(max(interval * 150, .seconds(interval < .milliseconds(10) ? 20 : 45)), .minutes(30))
-        // Some incidents are there from the start. Beside idle fallbacks, a short delay would then count as the usual speed.
+        // Some incidents begin without a healthy phase. Short delays need that phase if there are fallback tiers: idle fallbacks
+        // give no latency to compare with, so the delay would look normal.
         let isShortDelay = if case .delay(let delay) = incident?.symptom { delay < .seconds(3) } else { false }
         let hasTiers = simulation.plan.configuration.routes.contains { !$0.fallback.isEmpty }
         if incident == nil || random.chance(0.9) || isShortDelay && hasTiers { send(for: length / 5) }
@@ -105,7 +106,8 @@ package struct IncidentRun {
                 + "\(late[0].id.short). Incident: \(incident?.description ?? "none")")
     }
 
-    /// If only some mail is rejected as spam, the limit on second opinions applies before an ejection can lift it.
+    /// Whether the incident rejects only some mail as spam. Such mail may be late, because the limit on retrying spam at another
+    /// upstream is reached before an ejection can lift it.
     private func isCappedSpam(_ incident: Incident) -> Bool {
         guard case .reply(let reply) = incident.symptom, reply.isPermanent,
             incident.share < 1 || incident.flapping != nil
@@ -114,7 +116,7 @@ package struct IncidentRun {
         return ReplyClassifier.standard.classify(reply, at: stage, provider: nil).replyClass == .content
     }
 
-    /// An incident must be reported if it has failed or stalled a good part of a steady flow of mail.
+    /// Checks that `status` reports an incident that fails or stalls at least half of a steady flow of mail.
     private func checkReported(_ incident: Incident) {
         guard interval <= .milliseconds(200), incident.share >= 0.5, incident.flapping == nil, incident.stage != nil
         else {

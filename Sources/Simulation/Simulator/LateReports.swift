@@ -15,7 +15,7 @@ struct LateReport {
 }
 
 struct LateReports {
-    /// The reports that are not acknowledged yet, and those of them that a node is deciding.
+    /// `unacknowledged` counts the reports that no node has acknowledged yet; `asked` holds those that a node is processing.
     var unacknowledged = 0
     var asked: [Ticket: LateReport] = [:]
 }
@@ -30,19 +30,19 @@ extension Plan {
     }
 }
 
-/// Invariant 15: a blocked recipient is resent while it is kept, once for each upstream, and no other recipient is.
+/// Invariant 15: a kept recipient is resent once for each upstream that reports a block. No other recipient is resent.
 extension Simulation {
     private var reportDelay: Duration { (plan.configuration.keep.duration ?? .zero) / 10 }
 
     var areReportsSettled: Bool {
         reports.unacknowledged == 0
             && oracle.messages.values.allSatisfy { message in
-                // A clock that went back keeps mail longer.
+                // If a wall clock stepped back, sent mail may be kept for longer.
                 !message.recipients.contains { $0.kept != nil } || isExempt(message) || hasStepped
             }
     }
 
-    /// A single node that salvages a damaged journal moves only queued mail.
+    /// Exempts mail in damaged journals: a single node's salvage moves queued mail, but not mail kept for resending.
     private func isExempt(_ message: TrackedMessage) -> Bool {
         message.isDamaged
             || message.journals.contains { chronicles[$0]?.isDamaged == true || chronicles[$0]?.isSetAside == true }
@@ -106,7 +106,7 @@ extension Simulation {
         }
     }
 
-    /// Checks a newly written frame.
+    /// Checks a newly written frame against invariant 15.
     func checkKeptMail(_ record: Record, in journal: JournalID, _ machine: Machine) {
         guard plan.configuration.upstreams.contains(where: \.isConfirmed), let id = record.message,
             let message = oracle.messages[id], !isExempt(message), !isStale(machine, journal)

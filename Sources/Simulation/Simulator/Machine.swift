@@ -34,7 +34,7 @@ final class Machine {
     /// A disk that was removed from the machine with its contents intact, and may be put back.
     var shelved: SimulatedDisk?
 
-    /// The crashes that no majority has recorded yet, and the total number of crashes.
+    /// `crashFile` holds the crashes that no majority has recorded yet; `crashCount` counts all crashes.
     var crashFile: [Crash] = []
     var crashCount = 0
 
@@ -43,9 +43,9 @@ final class Machine {
     /// The number of the current process. Actions that were scheduled for an earlier one are dropped.
     var process = 0
     var incarnation: UInt64 = 0
-    /// The cluster versions that the installed build can read. It takes effect at the next start.
-    /// The tickets of the reports that the node is deciding.
+    /// The tickets of the upstream reports (`LateReport`) that the node is processing.
     var claims: Set<Ticket> = []
+    /// The cluster versions that the installed build can read. It takes effect at the next start.
     var build = VersionGate.readable
     /// The cluster versions that the running build can read.
     var readable: ClosedRange<UInt32> { configuration.versions.readable }

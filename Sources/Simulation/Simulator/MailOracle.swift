@@ -42,11 +42,11 @@ struct TrackedMessage {
         var cancelAsked = false
         var bounceAsked = false
         var tries: UInt32 = 0
-        /// What each upstream that reports back has done with the recipient.
+        /// The actual delivery result at each upstream that sends feedback, by upstream name.
         var fates: [String: LateReport.Fate] = [:]
         var kept: (attempt: AttemptKey, upstream: String, since: WallTime)?
         var resentFrom: Set<String> = []
-        /// The attempts whose block was acknowledged as the final result.
+        /// The attempts that were reported as blocked, and that a node treated as bounced instead of resending.
         var bouncedAttempts: [AttemptKey] = []
 
         /// Whether the recipient is finished, and no uncommitted `resend` frame can have changed that.
@@ -133,7 +133,7 @@ struct MailOracle {
     var unanswered: Set<AttemptKey> = []
     /// The attempts that were open when their journal changed owner.
     var orphaned: Set<AttemptKey> = []
-    /// Operator commands, identified by their unique reasons: those in committed frames, and those that a node refused.
+    /// Operator commands, by their unique reasons: `carriedOut` if in a committed frame, `refused` if a node refused them.
     var carriedOut: Set<String> = []
     var refused: Set<String> = []
     /// The recipient list of each accept, by journal. It resolves the recipient indices of later frames.

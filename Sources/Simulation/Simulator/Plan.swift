@@ -71,14 +71,14 @@ package struct Plan: Sendable {
         self.faults = faults
     }
 
-    /// Gives most mail an idempotency key, which the nodes look up as in a large cluster.
+    /// Gives most mail an idempotency key, and makes the nodes look keys up on their peers, as large clusters do.
     package mutating func useKeyLookups() {
         (hasKeys, clientsRepeat) = (true, true)
         configuration.largestClusterWithoutKeyLookups = 1
     }
 
-    /// Adds nodes that return with a reverted disk, or after a long absence. Wrong clocks replace the reverts in a quarter of the
-    /// plans, because a revert is repaired only among clocks that agree.
+    /// Adds nodes that return with a reverted disk, or after a long absence. A quarter of the plans get wall clock jumps instead
+    /// of reverts, never both, because repairing a revert requires the nodes' clocks to agree.
     package mutating func useStaleNodes() {
         guard nodes > 1 else { return }
         let hasWrongClocks = seed / 4 % 4 == 0

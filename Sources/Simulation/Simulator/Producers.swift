@@ -94,7 +94,7 @@ extension Simulation {
             || chronicles.values.allSatisfy { !$0.isProducing || $0.isDamaged || $0.isSetAside }
     }
 
-    /// Held mail can fill a producer's share of a small queue.
+    /// Whether a producer has no room left. That happens when held mail fills its share of a small queue.
     var isProducerWithoutRoom: Bool {
         machines.contains { machine in
             machine.node?.producers(at: machine.now(scheduler.now)).contains { $0.room == 0 } == true

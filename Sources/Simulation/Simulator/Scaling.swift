@@ -45,7 +45,7 @@ package struct Scaling: Sendable {
         var configuration = Plan.configuration(upstreams: 1, seed: 1)
         configuration.replicas = 3
         configuration.lease = .seconds(2)
-        // The limit applies to the whole cluster, and no node should wait for its share.
+        // Raise the cluster-wide connection limit, so that no node has to wait for its share.
         configuration.upstreams[0].maximumConnections = 10 * nodes
         let simulation = Simulation(scenario: configuration, nodes: nodes)
         // The first messages open connections to the upstream.

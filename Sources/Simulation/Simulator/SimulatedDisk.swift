@@ -61,7 +61,7 @@ final class SimulatedDisk {
     var acquainted: Set<ReplicaID> = []
     var records: [UInt8]?
     var progress = DiskProgress()
-    /// How often the disk was reverted, and the journals of which it has lacked committed frames since then.
+    /// `reverts` counts reverts to a snapshot; `revertedJournals` holds the journals that have not caught up since.
     var reverts = 0
     var revertedJournals: Set<JournalID> = []
     /// The journals that are marked as damaged before they have a file.
@@ -165,7 +165,6 @@ final class SimulatedDisk {
     func misused(_ text: String) { misuse = misuse ?? text }
 }
 
-// The execution of rounds.
 extension SimulatedDisk {
     /// Starts a round with all queued operations. Returns false if a round is in progress or nothing can run.
     func beginRound() -> Bool {

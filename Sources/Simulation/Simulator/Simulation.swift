@@ -45,7 +45,7 @@ package final class Simulation {
     var links: [LinkID: Link] = [:]
     /// Whether any machine's wall clock has stepped.
     var hasStepped = false
-    /// The disk that was last reverted, and the mark that it must learn to have lost.
+    /// The latest disk revert. `lost` is the progress mark that a peer has seen, but the reverted disk lacks.
     var lastRevert: (machine: Machine, process: Int, disk: SimulatedDisk, lost: ProgressMark)?
     /// For scenarios: how long an upstream takes to answer a dot.
     var dotDelay: Duration?
@@ -58,7 +58,8 @@ package final class Simulation {
     /// The keys of the cluster records that operators have written.
     var recordKeys: Set<String> = []
     var poisoned: Set<MessageID> = []
-    /// The upstreams that a node has ejected, and the messages whose final dot an incident left without a reply.
+    /// `ejected` holds the upstreams that a node has ejected; `unansweredByIncident` the messages whose final dot got no reply
+    /// because of an incident.
     var ejected: Set<String> = []
     var unansweredByIncident: Set<MessageID> = []
     /// Why the last attempt to finalize a version was refused; nil if it succeeded.

@@ -15,10 +15,11 @@ extension Simulation {
         }
     }
 
-    /// The guarantee needs a witness that responds in time, so no new fault begins until the node has heard one.
+    /// Whether the reverted node has yet to hear from a witness, a peer that detects the revert (`protocol.md`, 'Reverted disk').
+    /// Recovery is guaranteed only if one responds in time, so no new fault starts meanwhile.
     var awaitsWitness: Bool { lastRevert.map { $0.disk.progress.lost < $0.lost } ?? false }
 
-    /// A drain has restarted the reverted node before its slow disk stored what the witness said.
+    /// Whether a drain restarted the reverted node before its slow disk had stored the witness's progress mark.
     var isWitnessLate: Bool { awaitsWitness && lastRevert.map { $0.machine.process > $0.process } == true }
 
     private func revertIfWitnessed(_ machine: Machine, to snapshot: SimulatedDisk) {
@@ -70,7 +71,7 @@ extension Simulation {
         return simulation.settled(after: .seconds(5))
     }
 
-    /// Node a accepts a message while b is down, and is then reverted. It hears the witness c, and then meets b without c.
+    /// Node a accepts a message while b is down, and is then reverted. It learns that from c, and then can reach only b.
     ///
     /// - Parameter forgetsJournal: The snapshot is older than the message's journal.
     package static func revertedWithoutIntactCopy(forgetsJournal: Bool, _ mutations: Set<Mutation> = []) -> Simulation {

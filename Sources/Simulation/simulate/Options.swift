@@ -1,7 +1,6 @@
 import Foundation
 import Simulator
 
-/// The parsed command line.
 struct Options: Sendable {
     enum Nodes: Sendable {
         case some(Int)

@@ -47,7 +47,7 @@ package final class SMTPServer: @unchecked Sendable {
     private var notedClient: (address: IPAddress, until: Instant)?
     var memory = SessionMemory()
 
-    /// Further rejected connections are closed at once and may miss the reply, so that a flood costs little.
+    /// The most rejected connections that stay open for the client to read the reply. In a flood, the others close at once.
     private static let maximumPendingRejections = 1000
     /// A balancer sends its header with the first packet.
     private static let proxyHeaderTimeout = Duration.seconds(5)

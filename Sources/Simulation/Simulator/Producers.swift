@@ -103,7 +103,7 @@ extension Simulation {
 
     package var producedMessages: Int { chronicles.values.reduce(0) { $0 + Int($1.produced ?? 0) } }
 
-    /// Producers run beside clients, under the faults of this seed.
+    /// Runs a simulation in which both producers and clients send mail. The seed determines the faults.
     package static func producing(seed: UInt64, nodes: Int, mutant: String? = nil) -> Simulation {
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
         (plan.hasProducers, plan.collectsEvents) = (true, seed.isMultiple(of: 2))

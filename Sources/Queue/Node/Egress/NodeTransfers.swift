@@ -13,8 +13,8 @@ extension Node {
     private static let maximumTransfers = 16
     /// The minimum *tenure*, the time for which an owner keeps a journal before transferring it. It makes mail move in batches.
     private static let minimumTenure = Duration.seconds(3)
-    /// Each transfer of the current journal opens another, which one deferred message can keep alive for days. The current
-    /// journal's tenure therefore grows by this much for each journal held, which makes transfers rarer.
+    /// Transferring the current journal opens a new one, and one deferred message can keep a journal alive for days. To limit
+    /// their number, the current journal's tenure grows by this much for each journal held.
     private static let tenurePerJournal = Duration.milliseconds(100)
     /// The tenure of a journal that has delivered nothing since its takeover. Repeated takeovers double it, up to four times.
     private static let fruitlessTenure = Duration.seconds(8)

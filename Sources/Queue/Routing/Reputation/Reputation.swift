@@ -56,7 +56,7 @@ package struct Reputation: Sendable {
     static let maximumNodes = 1024
     static let maximumEvents = 1024
     static let maximumReply = 120
-    /// An upstream counts as one that sends feedback for this long after its last report.
+    /// How long after its last report an upstream still counts as a source of feedback.
     static let feedbackKept = Duration.days(7)
     static let confirmationKept = Duration.hours(6)
     /// The weight of an unconfirmed 250 from an upstream whose feedback reports only failures.

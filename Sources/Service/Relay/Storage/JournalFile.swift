@@ -14,7 +14,7 @@ struct JournalFile {
     let file: OpenJournal
     /// The file is zeroed, or written, up to here.
     private(set) var length: UInt64
-    /// The end offset of the last write with gaps, or else of the compacted range; 0 if there is neither.
+    /// The offset where compacted data ends; 0 if there is none.
     private var compactedEnd: UInt64
 
     init(_ file: OpenJournal, length: UInt64) {

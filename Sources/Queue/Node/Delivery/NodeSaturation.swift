@@ -30,6 +30,8 @@ extension Node {
     private static let connectionHeadroom = 1.25
 
     func saturationProblem(_ lane: Int, at now: Now) -> Problem? {
+        // A transaction waits for a commit, so a slow disk keeps the connections busy too.
+        guard diskProblem == nil else { return nil }
         let (upstream, load) = (outbound.lanes[lane].upstream, outbound.lanes[lane].backlog.load)
         // Allow for one connection that is being replaced.
         guard load > 1.02, outbound.lanes[lane].hasReady(), !router.health[lane].isRamping,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import small_disks
 from releases import released_program, start_released
-from support import Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
+from support import BATON, Stage, Upstream, check, command, equal, free_port, main, submit, until, write_file
 
 PROVIDER = {"name": "new", "address": ["127.0.0.1:9"], "user": "app", "passwordFile": "new.password", "weight": 0}
 
@@ -96,6 +96,8 @@ def validation():
         before = files(*nodes)
         apply(a, write_file(stage, "broken", "{\n a: }"), 1, ["line 2"])
         apply(a, write_file(stage, "password", "s3cret"), 1, ["expected a configuration"])
+        done = subprocess.run([BATON, "config", "check", f"{stage.directory}/password"], capture_output=True, text=True)
+        check(done.returncode and "s3cret" not in done.stdout + done.stderr, f"config check: {done.stderr}")
         apply(a, draft(a, upstreams=[PROVIDER]), 1, ["b: invalid", "new.password cannot be read"])
         Path(stage.directory, "etc-a/new.password").symlink_to(write_file(stage, "outside", "s3cret"))
         apply(a, draft(a, upstreams=[PROVIDER]), 1, ["a: valid", "b: invalid", "no node was changed"])

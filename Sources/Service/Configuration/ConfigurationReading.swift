@@ -23,7 +23,7 @@ extension Configuration {
         var configuration = Configuration()
         var root: JSON5
         do throws(JSON5Error) {
-            root = try JSON5Reader.read(text)
+            root = try JSON5Reader.read(file: text)
         } catch {
             report.error("", error.place, error.text)
             return (configuration, report)

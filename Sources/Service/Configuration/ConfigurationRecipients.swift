@@ -52,7 +52,7 @@ extension Configuration {
         do throws(JSON5Error) {
             switch readFile(path, limit: Self.maximumAliasesFileSize) {
             case .failure(let failure): return [problem("\(path) cannot be read: \(failure.text)")]
-            case .success(let text): readAliases(try JSON5Reader.read(text), at: "", report)
+            case .success(let text): readAliases(try JSON5Reader.read(file: text), at: "", report)
             }
         } catch {
             report.error("", error.place, error.text)

@@ -15,7 +15,7 @@ package struct ConfigurationText: Sendable {
 
     package init(_ text: [UInt8]) throws(ConfigurationProblem) {
         do throws(JSON5Error) {
-            let root = try JSON5Reader.read(text)
+            let root = try JSON5Reader.read(file: text)
             guard case .object = root.kind else { throw JSON5Error(place: root.place, text: "expected an object {…}") }
             self.init("", root, in: text, from: 0)
             after = text[root.extent.entry.upperBound...]

@@ -24,6 +24,14 @@ struct JSON5Reader {
         return value
     }
 
+    /// Like `read`, for a file that should hold an object. Its errors do not quote a password file that was named by mistake.
+    static func read(file bytes: [UInt8]) throws(JSON5Error) -> JSON5 {
+        do { return try read(bytes) } catch {
+            guard !bytes.isEmpty, !bytes.contains(UInt8(ascii: "{")) else { throw error }
+            throw JSON5Error(place: error.place, text: "expected a configuration, which starts with {")
+        }
+    }
+
     // MARK: Values
 
     /// Reads a value and the space after it, and records its extent.

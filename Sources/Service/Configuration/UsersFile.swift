@@ -33,7 +33,7 @@ package enum UsersFile {
     static func read(_ text: [UInt8], _ report: ConfigurationReport) -> [String: User] {
         let root: JSON5
         do throws(JSON5Error) {
-            root = try JSON5Reader.read(text)
+            root = try JSON5Reader.read(file: text)
         } catch {
             report.error("", error.place, error.text)
             return [:]

@@ -47,10 +47,6 @@ private func apply(_ arguments: Arguments) async throws -> Int32 {
     var request = ConfigurationRequest()
     do {
         let bytes = try readFile(path, limit: Configuration.maximumFileSize).get()
-        // A syntax error would quote a password file that was given by mistake.
-        guard bytes.contains(UInt8(ascii: "{")) else {
-            throw ConfigurationProblem(path: "", line: 1, text: "expected a configuration, which starts with {")
-        }
         let text = try ConfigurationText(bytes)
         request.text = String(decoding: bytes, as: UTF8.self)
         request.files = text.readFiles(beside: path)

@@ -25,7 +25,7 @@ package enum Clock {
 
     package static func wall() -> WallTime { now().wall }
 
-    /// The system's clocks, without the majority's correction. Nodes compare these readings with each other.
+    /// This machine's own time, not adjusted to match the other nodes. Nodes compare it to detect a wrong clock.
     package static func systemNow() -> Now {
         Now(instant: instant(), wall: WallTime(milliseconds: read(CLOCK_REALTIME) / 1_000_000))
     }

@@ -111,7 +111,7 @@ package struct ServerSession: ~Copyable, Sendable {
         recipientRefusal: (Address) -> Reply? = { _ in nil },
         reportRefusal: (Address) -> Reply? = { _ in .noSuchReportAddress }
     ) -> Action {
-        assert(stage != .content && stage != .handshake && stage != .closed, "the shell reads no commands now")
+        assert(stage != .content && stage != .handshake && stage != .closed, "no command is expected in this stage")
         if case .authenticating = stage { return answer(line) }
         let command = ServerCommand(line)
         if command.verb == .bdat { return chunk(command) }

@@ -33,7 +33,7 @@ extension Node {
         // A transaction waits for a commit, so a slow disk keeps the connections busy too.
         guard diskProblem == nil else { return nil }
         let (upstream, load) = (outbound.lanes[lane].upstream, outbound.lanes[lane].backlog.load)
-        // Allow for one connection that is being replaced.
+        // One connection below the limit counts as full, because a closed connection takes a moment to reopen.
         guard load > 1.02, outbound.lanes[lane].hasReady(), !router.health[lane].isRamping,
             outbound.lanes[lane].open + 1 >= router.limits.connections(upstream: lane, at: now.instant),
             let median = outbound.lanes[lane].times.median, median >= Node.slowTransaction

@@ -52,7 +52,7 @@ extension Node {
                     .diskReverted, severity: .warning,
                     summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
                     effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
-                    baton: "repairs them from the other nodes",
+                    baton: "repairs its journals from the other nodes",
                     you: "before stopping another node: baton wait --for can-lose-one"))
         }
         problems += quarantine.problems + recordsProblems

@@ -41,7 +41,7 @@ package struct SavedCredential: Codable, Sendable {
     /// Set only if Baton generated the password.
     package var password: String?
     package var warning: String?
-    /// The current and old secrets' states. Set only after a rotation.
+    /// One entry for the current secret and each older one; nil unless the credential has been rotated.
     package var secrets: [CredentialAnswer.Secret]?
 }
 

@@ -519,6 +519,21 @@ def interrupted_copy():
         return f"{count:,} rows in {took:.1f} s; peak memory {peaks} MiB"
 
 
+def restarted_source():
+    """wait covers the history that a peer offers only after its restart"""
+    with Stage() as stage:
+        a, b, c = stage.cluster([upstream(stage).port], **SETTINGS).start().nodes
+        wait(c)
+        # Only a restart between two rounds of comparison could go unnoticed, so try several.
+        for days in range(1, 6):
+            b.stop()
+            add_day([b], days, 10)
+            b.start()
+            wait(c)
+            equal(len(stored(c)), 10 * days, f"copied rows after restart {days}")
+            await_rows(a, 10 * days)
+
+
 def released_nodes():
     """beside release eaf190e, wait returns and totals are exact; the history is copied once a source is upgraded"""
     with Stage() as stage:
@@ -564,5 +579,6 @@ if __name__ == "__main__":
         compacted_journal,
         five_nodes,
         interrupted_copy,
+        restarted_source,
         released_nodes,
     )

@@ -97,6 +97,9 @@ package struct ClusterNode: Sendable {
 
     package mutating func adapt(to disks: DiskConditions) { settings.disks = disks }
 
+    /// The incarnation in the peer's latest `Hello`; nil if it has not connected yet.
+    package func incarnation(of peer: ReplicaID) -> UInt64? { incarnations[peer] }
+
     /// Whether the peer was last seen with a lower incarnation, which means that it has restarted.
     package func isRestart(_ peer: ReplicaID, _ incarnation: UInt64) -> Bool {
         incarnations[peer].map { $0 < incarnation } ?? false

@@ -81,7 +81,8 @@ extension Node {
                 replica: peer, isAlive: cluster.gossip.isAlive(peer, within: configuration.lease, at: now.instant),
                 isConnected: cluster.isConnected(peer), silentFor: cluster.gossip.silence(of: peer, at: now.instant),
                 isProvedDead: peers.dead.contains(peer), says: cluster.gossip.values(of: peer),
-                isForgotten: shared.records.value(RecordKey.forgotten(peer), at: now.wall) != nil)
+                isForgotten: shared.records.value(RecordKey.forgotten(peer), at: now.wall) != nil,
+                incarnation: cluster.incarnation(of: peer))
         }
     }
 }

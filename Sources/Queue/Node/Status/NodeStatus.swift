@@ -78,6 +78,8 @@ package struct NodeStatus: Sendable {
         /// The peer's gossip values: `state`, `address`, `version`, `zone` and others.
         package var says: [String: [UInt8]]
         package var isForgotten: Bool
+        /// Identifies the peer's process. After a restart it changes at once, while `says` may still be the old process's.
+        package var incarnation: UInt64?
     }
 
     /// A recent takeover of another node's journal, for the `TAKEOVER` line of `status`.

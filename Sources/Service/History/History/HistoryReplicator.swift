@@ -74,10 +74,10 @@ package final class HistoryReplicator: Sendable {
     }
 
     private func situation(_ members: [Membership.Member], _ history: HistoryFollower) -> Situation {
+        // A restarted peer may offer history that it did not offer before: it may have been upgraded or reconfigured.
         Situation(
-            members: members.map {
-                "\($0.status.replica) \($0.isReachable) \($0.says("version") ?? "") \($0.says("protocols") ?? "")"
-            }, quarantines: history.condition.quarantines, restores: restores.load(ordering: .relaxed))
+            members: members.map { "\($0.status.replica) \($0.isReachable) \($0.status.incarnation ?? 0)" },
+            quarantines: history.condition.quarantines, restores: restores.load(ordering: .relaxed))
     }
 
     /// Returns when its task is cancelled.

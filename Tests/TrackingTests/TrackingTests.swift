@@ -45,6 +45,17 @@ struct TrackingTests {
         #expect(HTMLText(Array(html.utf8)).text.contains(bytes: "https://t/u/l"), "\(html)")
     }
 
+    @Test("a hidden element that is never closed does not hide the footer")
+    func unclosedHiddenElement() {
+        let hidden = "<div style='display: none'><div>preview"
+        for (closing, added) in [("", "</div></div>"), ("</div></div>", "")] {
+            let html = tracked("<body>text\(hidden)\(closing)</body>") {
+                $0.unsubscribe = UnsubscribeLinks(list: "l", placeholders: [], footer: .init())
+            }
+            #expect(html == "<body>text\(hidden)\(closing)\(added)\(footer)</body>")
+        }
+    }
+
     @Test("character references are decoded once, and a link with an unknown one is left alone")
     func references() {
         #expect(targets("<a href='http://a/?x=1&amp;amp;y=&#50;&copy=3'>") == ["http://a/?x=1&amp;y=2&copy=3"])

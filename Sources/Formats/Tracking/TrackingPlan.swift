@@ -112,7 +112,7 @@ package struct TrackingPlan: Sendable {
         let pixel = opens ? "<img src=\"\(link(.open, ""))\" width=\"1\" height=\"1\" alt=\"\" style=\"border:0\">" : ""
         if let place = pixelTag.flatMap(html.place) { return html.applying([(place, pixel)]) }
         guard opens else { return html }
-        let body = html.htmlBody
+        let body = html.htmlBody()
         let isAtTop = isPixelAtTop || !isWhole || html.count > TrackingPlan.clippedSize
         let place = isAtTop ? body.lowerBound : body.upperBound
         return html.applying([(place..<place, pixel)])
@@ -139,7 +139,7 @@ extension [UInt8] {
     func place(of text: String) -> Range<Int>? { BytePattern(text).firstRange(in: self) }
 
     /// The content of the `body` element, or the closest equivalent in a document without one.
-    var htmlBody: Range<Int> {
+    func htmlBody(visitingTags visit: (HTMLScanner.Tag) -> Void = { _ in }) -> Range<Int> {
         var (start, end): (Int?, Int?) = (nil, nil)
         // Anything before the doctype would put browsers into quirks mode.
         let hasDoctype = drop { $0 <= 0x20 || $0 >= 0x80 }.starts(with: "<!doctype".utf8) { lowercase($0) == $1 }
@@ -147,6 +147,7 @@ extension [UInt8] {
         // Append a `<`, so that `lastBreak` is the end of the document, or the start of an unclosed comment, tag or style.
         var scanner = HTMLScanner(self + [0x3c], readsConditionalComments: false)
         while let tag = scanner.next() {
+            visit(tag)
             switch tag.name {
             case "html", "/head": if start == nil { afterHead = tag.range.upperBound }
             case "body": start = start ?? tag.range.upperBound

@@ -36,8 +36,10 @@ package struct UnsubscribeLinks: Sendable {
     {
         let filled = fill(body, isHTML: isHTML, link)
         guard isEnd, let footer, !hasLink(in: body, isHTML: isHTML) else { return filled }
-        let end = isHTML ? filled.htmlBody.upperBound : filled.count
-        return filled.applying([(end..<end, footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list)))])
+        var hidden = HiddenElement()
+        let end = isHTML ? filled.htmlBody { hidden.update(with: $0, in: filled) }.upperBound : filled.count
+        let text = footer.text(isHTML: isHTML, isUTF8: isUTF8, link(.unsubscribe, list))
+        return filled.applying([(end..<end, hidden.endTags + text)])
     }
 
     /// Whether the body has a placeholder that will become a usable link: visible, and not followed by text that extends the URL.
@@ -60,10 +62,10 @@ package struct UnsubscribeLinks: Sendable {
     /// The text outside hidden elements, plus the `href` of each link that has visible text or an image.
     private func visiblePart(of html: [UInt8]) -> [UInt8] {
         var (visible, scanner) = ([UInt8](), HTMLScanner(html, readsConditionalComments: false))
-        var (target, hidden, depth) = (Range<Int>?.none, "", 0)
+        var (target, hidden) = (Range<Int>?.none, HiddenElement())
         func addTarget() { if let range = target.take() { visible += html[range] + [0x20] } }
         func add(_ range: Range<Int>) {
-            guard depth == 0 else { return }
+            guard !hidden.isOpen else { return }
             if target != nil, let text = Link.decoded(html[range], keepingUnknown: true) {
                 let scalars = String(decoding: text, as: UTF8.self).unicodeScalars.lazy.map(\.properties)
                 if scalars.contains(where: { !$0.isWhitespace && !$0.isDefaultIgnorableCodePoint }) { addTarget() }
@@ -72,11 +74,8 @@ package struct UnsubscribeLinks: Sendable {
         }
         while let tag = scanner.next(text: add) {
             visible.append(0x20)
-            if depth > 0 {
-                if tag.name == hidden { depth += 1 } else if tag.name == "/" + hidden { depth -= 1 }
-            } else if tag.isHidden(in: html) {
-                if !["img", "br", "hr", "input"].contains(tag.name) { (hidden, depth) = (tag.name, 1) }
-            } else if placeholders.contains(where: { $0.utf8.elementsEqual(html[tag.range]) }) {
+            if hidden.update(with: tag, in: html) { continue }
+            if placeholders.contains(where: { $0.utf8.elementsEqual(html[tag.range]) }) {
                 // An application's own placeholder may look like a tag.
                 add(tag.range)
             } else if tag.name == "a" || tag.name == "/a" {
@@ -135,6 +134,27 @@ package struct UnsubscribeLinks: Sendable {
         // Also replace a preceding scheme, which HTML editors add to a placeholder that is typed into their link dialog.
         _ = absorb("http://", "") || absorb("https://", "")
         return start..<end
+    }
+}
+
+/// Follows the outermost hidden element while a document is scanned.
+private struct HiddenElement {
+    private var (name, depth) = ("", 0)
+
+    var isOpen: Bool { depth > 0 }
+    /// Closes the element, if the document did not.
+    var endTags: String { String(repeating: "</\(name)>", count: depth) }
+
+    /// Returns whether the tag is hidden.
+    @discardableResult
+    mutating func update(with tag: HTMLScanner.Tag, in html: [UInt8]) -> Bool {
+        if isOpen {
+            if tag.name == name { depth += 1 } else if tag.name == "/" + name { depth -= 1 }
+            return true
+        }
+        guard tag.isHidden(in: html) else { return false }
+        if !["img", "br", "hr", "input"].contains(tag.name) { (name, depth) = (tag.name, 1) }
+        return true
     }
 }
 

@@ -77,6 +77,10 @@ def doubts():
             ("Tags", "", "vip do-not-email", ["--column", "Tags=opt-out-reason"]),
             ("Global status", "subscribed", "unconfirmed", ["--column", "Global status=status"]),
             ("Opt-out source", "", "Contact", ["--column", "Opt-out source=opt-out-reason"]),
+            ("Bulk Email", "Allow", "Do Not Allow", [
+                "--column", "Bulk Email=status", "--value", "Allow=subscribed", "--value", "Do Not Allow=unsubscribed"]),
+            ("Promotions", "", "declined", ["--column", "Promotions=opt-out-reason"]),
+            ("DNC", "", "manual", ["--column", "DNC=opt-out-reason"]),
             ("Status", "1", "2", ["--value", "1=subscribed", "--value", "2=unsubscribed"]),
             ("Newsletter", "", "no", ["--value", "=subscribed"]),
         ]:
@@ -120,6 +124,21 @@ def hidden_opt_outs():
             fails(service, "unsubscribes import", *IMPORTS[0], "-", stdin=text)
             service.run(*IMPORTS[1], "-", stdin=text)
         load(service, f"Subscribed contacts\nEmail,Name\n{ANN},Ann\n")
+        said = command(service.node, *IMPORTS[2], "-", "--dry-run", stdin=f"# Opt-outs\n{ANN}\n").stderr
+        check("also stops password resets" in said, said)
+        for words in IMPORTS:
+            sections = f"Email,Name\n{ANN},Ann\n\nUnsubscribed\nEmail,Name\n{BOB},Bob\n"
+            fails(service, 'line 4: "Unsubscribed" suggests', *words, "-", stdin=sections)
+        dates = f"Email,Email opt-in date,Email opt-out date\n{ANN},2024-01-02,\n{BOB},,\n"
+        fails(service, "Email opt-in date=opt-in", *IMPORTS[0], "-", stdin=dates)
+        export = service.run("unsubscribes", "export")
+        for words in IMPORTS[0], IMPORTS[2]:
+            fails(service, "this is an export of unsubscribes", *words, "-", stdin=export)
+        forms = ["\u200e{}", "\u202a{}\u202c", "\u00ad{}", "'{}", "'{}'", "mailto:{}", "Ann <{}>"]
+        text = "Email\n" + "".join(form.format(f"f{n}@example.net") + "\n" for n, form in enumerate(forms))
+        service.run("unsubscribes", "import", "-", "--user", "shop", "--list", "forms", stdin=text)
+        service.run("unsubscribes", "add", "\u200ef7@example.net", "--user", "shop", "--list", "forms")
+        equal(list(origins(service, "forms")), [f"f{n}@example.net" for n in range(8)], "decorated addresses")
         for text in (f"Email,Status\n{ANN},subscribed\n{ANN},unsubscribed,extra\n",
                      f"Email,Name,Opt out\n{ANN},Doe, Ann,yes\n", f"Email,Name,Opt out\n{ANN},{'x' * 20000},yes\n"):
             fails(service, "opt-out was not recorded", *IMPORTS[0], "-", stdin=text)
@@ -143,6 +162,8 @@ def older_files():
         service.run("list", "add", "shop", BOB, "newsletter=no")
         equal(load(service, accepting("yes", ANN, BOB, dora), name="shop")["optedIn"], 1, "opt-ins")
         equal(origins(service, "shop"), {ANN: "import", BOB: "operator"}, "withdrawals")
+        service.run("unsubscribes", "import", "-", "--user", "shop", "--list", "shop", stdin=accepting("no", dora))
+        equal(load(service, accepting("yes", dora), name="shop")["optedIn"], 0, "opt-ins after unsubscribes import")
 
 
 def formats():

@@ -108,6 +108,8 @@ def consent():
         fails(service, "one named news", "list", "add", "News", ANN)
         done = command(service.node, "unsubscribes", "add", BOB, "--user", "shop", "--list", "nwes")
         check("did you mean --user shop --list news" in done.stderr, f"no warning of the typo: {done.stderr}")
+        done = command(service.node, "unsubscribes", "add", BOB, "--user", "Shop", "--list", "*")
+        check("did you mean --user shop --list '*'" in done.stderr, f"the hint narrows the scope: {done.stderr}")
 
 
 def segments():

@@ -56,9 +56,9 @@ struct ColumnSurvey {
 
     /// Whether a column without a `ConsentRule` might still be about consent.
     ///
-    /// - Parameter isConsentKnown: Whether another column states consent. This one may then hold just a time or a reason.
-    func mayExpressConsent(isConsentKnown: Bool) -> Bool {
-        let (name, words) = (heading.name, Array(words))
+    /// - Parameter known: The kinds of the columns that state consent. Beside those, this one may hold just a time or a reason.
+    func mayExpressConsent(beside known: [ConsentRule.Kind]) -> Bool {
+        let (name, words, isConsentKnown) = (heading.name, Array(words), !known.isEmpty)
         guard !words.isEmpty, !isUnrelated, !hasAddresses else { return false }
         if heading.suggestsEnding, sample.contains(where: { WrittenDate($0, allowingNumbers: true) != nil }),
             !Words.details.hasAny(of: heading.words)
@@ -66,7 +66,9 @@ struct ColumnSurvey {
             return true
         }
         let isHarmless = Words.harmless.hasAny(of: heading.words) && !Words.mailStems.occurs(in: name)
-        let isAboutConsent = Words.consentStems.occurs(in: name) || Words.leavingStems.occurs(in: name)
+        let isAboutConsent =
+            Words.consentStems.occurs(in: name) || Words.leavingStems.occurs(in: name)
+            || Words.doNotContact.hasAny(of: heading.words)
         let isDetail = Words.details.hasAny(of: heading.words) || isConsentKnown && heading.words.contains("reason")
         // Yes and no values indicate a Boolean column in any heading language. A constant value such as 1 or x does not.
         let answers = words.count {
@@ -85,7 +87,8 @@ struct ColumnSurvey {
             // Mailchimp leaves OPTIN_TIME empty for subscribers who were imported.
             if name == "optintime" || isConsentKnown && Words.updates.hasAny(of: heading.words) { return false }
             if Words.optInHeadings.has(heading.core) || ["subscribed", "subscription"].contains(heading.core) {
-                return blank > 0 && !isConsentKnown
+                // A missing date may mean never subscribed, which a column of opt-outs does not show.
+                return blank > 0 && !known.contains(.optIn) && !known.contains(.status)
             }
         }
         if isAboutConsent || Words.unsubscribed.hasAny(of: words) && words.count < 20 { return true }
@@ -96,6 +99,7 @@ struct ColumnSurvey {
         if Words.statusStems.occurs(in: name) || Words.ended.hasAny(of: words) || Words.pending.hasAny(of: words) {
             return true
         }
+        if words.contains(where: Words.refusals.begins) { return true }
         // Two recurring values may be yes and no in a language that the vocabulary lacks.
         return words.count + min(blank, 1) == 2 && filled > words.count
             && !(name + words.joined()).allSatisfy(\.isASCII)

@@ -143,5 +143,6 @@ struct Heading {
 
     var suggestsEnding: Bool {
         Words.leavingStems.occurs(in: name) || Words.endingStems.occurs(in: name) || Words.endings.hasAny(of: words)
+            || Words.doNotContact.hasAny(of: words)
     }
 }

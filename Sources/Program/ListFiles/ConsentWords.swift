@@ -10,6 +10,7 @@ struct Words: ExpressibleByStringLiteral {
     func hasAny(of words: [String]) -> Bool { words.contains(where: all.contains) }
 
     func occurs(in text: String) -> Bool { all.contains { text.contains(bytes: $0) } }
+    func begins(_ text: String) -> Bool { all.contains { text.hasPrefix(bytes: $0) } }
 
     static func ~= (words: Words, word: String) -> Bool { words.has(word) }
 }
@@ -42,6 +43,11 @@ extension Words {
         attivo ativo actief
         """
     static let ended: Words = "cancelled canceled inactive blocked removed deleted archived invalid bounce inaktiv"
+    /// Beginnings of values that refuse something, such as `Do Not Allow`.
+    static let refusals: Words = """
+        donot dont notallow disallow deny denied declin refus forbid withdr revok objected nomail noemail nocontact
+        nobulk nopromo spamreport markedasspam reportedspam abgelehnt verweiger nichterlaub
+        """
     static let pending: Words = "pending unconfirmed unactivated validating needsattention paused transactional"
 
     // MARK: Headings
@@ -90,7 +96,9 @@ extension Words {
         kündig kuendig gelöscht austritt verbot sperr résili supprim retrait annul elimin opgezegd verwijderd удал отказ
         解約 解除 停止 削除 注销 탈퇴 해지
         """
-    static let endings: Words = "dnc dnd dne dnm stop stopped left leave leaving quit banned blocked cleaned objected"
+    static let endings: Words = "stop stopped left leave leaving quit banned blocked cleaned objected"
+    /// Do not contact, disturb, email or mail.
+    static let doNotContact: Words = "dnc dnd dne dnm"
     /// Heading stems of date columns that do not record opt-outs.
     static let ordinaryDates: Words = """
         birth geburt creat added join sign regist confirm optin consent subscri updat chang modif order purchas open click
@@ -98,7 +106,8 @@ extension Words {
     /// Stems that suggest consent, in a heading.
     static let consentStems: Words = """
         subscri optin optedin consen permiss newsletter marketing mailinglist mailable suppress bounce complain spam
-        blocked quarantin donot gdpr dsgvo rgpd rodo lgpd kvkk einwillig einverst zustimm erlaub werbung sperr angemeld
+        bulkmail bulkemail mailpref contactpref communicationpref blocked quarantin donot gdpr dsgvo rgpd rodo lgpd kvkk
+        einwillig einverst zustimm erlaub werbung sperr angemeld
         abon infolettre suscri boletín boletin publici baja iscri inscri privacy toestemming nieuwsbrief samtyck samtyk
         nyhetsbrev nyhedsbrev prenumer suostum uutiskirje markkinointi uudiskir nõusol zgod subskryp souhlas súhlas odběr
         hírlevél hozzájárul feliratkoz consimț pretplat privola izin izni onay bülten langganan persetujuan đăngký đồngý

@@ -63,6 +63,10 @@ struct ImportColumn {
             throw Malformed(line: line, text: "name the column with the addresses with --email-column: \(headings)")
         }
         (columns[address].field, columns[address].given) = (.address, nil)
+        if content != .unsubscribes, surveys.map(\.heading.text) == ["address", "user", "list", "at", "origin"] {
+            throw Malformed(
+                line: line, text: "this is an export of unsubscribes", advice: ["use baton unsubscribes import"])
+        }
         for (field, names) in fields(of: content) {
             let index = open(names).first { field != .origin || surveys[$0].sample.allSatisfy(origins.has) }
             if let index { columns[index].field = field }
@@ -71,7 +75,7 @@ struct ImportColumn {
         if ["unsubscribed", ContactExport.originHeading].allSatisfy(surveys.map(\.heading.text).contains) {
             for (index, survey) in surveys.enumerated()
             where columns[index].isOpen && survey.heading.name != "unsubscribed" {
-                guard survey.consentRule != nil || survey.mayExpressConsent(isConsentKnown: true) else { continue }
+                guard survey.consentRule != nil || survey.mayExpressConsent(beside: [.status]) else { continue }
                 (columns[index].given, columns[index].isSuperseded) = (.text, true)
             }
         }
@@ -110,8 +114,9 @@ struct ImportColumn {
     }
 
     private static func requireCertainty(_ columns: [ImportColumn], line: Int) throws(Malformed) {
-        let isKnown = columns.contains { $0.rule != nil }
-        let suspects = columns.filter { $0.isOpen && $0.survey.mayExpressConsent(isConsentKnown: isKnown) }
+        // Baton's own export has origins, and its opt-outs include those who never subscribed.
+        let known = columns.compactMap { $0.field == .origin ? .status : $0.rule?.kind }
+        let suspects = columns.filter { $0.isOpen && $0.survey.mayExpressConsent(beside: known) }
         guard let first = suspects.first else { return }
         let names = suspects.map { column in
             "\"\(column.heading)\" (\(column.survey.sample.prefix(3).map { $0.prefix(40) }.joined(separator: ", ")))"
@@ -139,6 +144,18 @@ struct ImportColumn {
     // MARK: Reading
 
     func consent(_ cell: String) -> Consent? { rule.flatMap { known[cell] ?? $0.consent(cell) } }
+
+    /// The address in a cell such as `Ann <ann@example.net>`, `mailto:ann@example.net` or `'ann@example.net'`.
+    func address(_ cell: String) -> String {
+        var text = cell.trimmingScalars { !$0.isASCII && $0.properties.isDefaultIgnorableCodePoint }
+        if let (name, rest) = text.split(atLast: "<"), let inner = rest.removing(suffix: ">"),
+            !name.contains(bytes: "@") || name.contains(bytes: inner)
+        {
+            text = inner
+        }
+        // Spreadsheets mark text with an apostrophe. RFC 5321 allows one at the start, but mailbox providers do not.
+        return (text.removing(prefix: "mailto:") ?? text).trimmingScalars { $0 == "'" }
+    }
 
     /// The cell in ISO 8601, if it is a date.
     func date(_ cell: String) -> String? {

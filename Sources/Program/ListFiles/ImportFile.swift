@@ -42,6 +42,8 @@ package struct ImportFile {
 
     let table: SeparatedTable
     private(set) var columns: [ImportColumn]
+    /// The first title that suggests opt-outs: above the table, in the address heading, or between the rows.
+    private var optOutTitle: SeparatedTable.Row?
 
     package init(_ bytes: [UInt8], of content: Content, _ options: ImportOptions = ImportOptions()) throws {
         let wanted = options.addressColumn.map { [SeparatedTable.name($0)] } ?? ImportColumn.addressHeadings
@@ -61,7 +63,14 @@ package struct ImportFile {
         var surveys = (table.header == nil ? ["address"] : table.headings).enumerated().map {
             ColumnSurvey($1.isEmpty ? "column_\($0 + 1)" : $1)
         }
+        // A line of text is a section's title if an address follows it; otherwise it is a footer.
+        var (lastText, section) = (nil as SeparatedTable.Row?, nil as SeparatedTable.Row?)
         try table.forEachRow { row in
+            if row.fields.contains(where: { $0.contains(bytes: "@") }) {
+                section = section ?? lastText
+            } else if lastText == nil, row.fields.dropFirst().allSatisfy(\.isEmpty), row.suggestsOptOuts {
+                lastText = row
+            }
             guard row.fields.count <= surveys.count else { return }
             for (index, cell) in row.fields.enumerated() { surveys[index].add(cell, line: row.line) }
             guard row.fields.count < surveys.count, row.fields.contains(where: SeparatedTable.isAddress) else { return }
@@ -69,7 +78,21 @@ package struct ImportFile {
         }
         columns = try ImportColumn.choose(surveys, of: content, options, line: table.header?.line ?? 1)
         try countConsent()
-        if content == .contacts { try checkTitles() }
+        let heading = columns.filter { $0.field == .address }.map(\.survey.heading.text)
+        let titles = table.titles + [.init(line: table.header?.line ?? 1, fields: heading)]
+        optOutTitle = titles.first(where: \.suggestsOptOuts) ?? section
+        if content == .contacts, let title = optOutTitle, !states(.unsubscribed) {
+            throw Malformed(
+                line: title.line, text: "\"\(title.text)\" suggests that the contacts below it do not want mail",
+                advice: ["if so, give them to baton unsubscribes import", "otherwise, change that line"])
+        }
+        if content != .contacts, let section, titles.allSatisfy({ !$0.suggestsOptOuts }),
+            columns.allSatisfy({ $0.rule == nil })
+        {
+            throw Malformed(
+                line: section.line, text: "\"\(section.text)\" suggests that the contacts above it still want mail",
+                advice: ["if so, remove them from the file", "otherwise, remove that line"])
+        }
     }
 
     package var mapping: [Mapping] { columns.map(\.mapping) }
@@ -90,17 +113,9 @@ package struct ImportFile {
     /// Whether some cell states this consent.
     package func states(_ consent: Consent) -> Bool { mapping.contains { $0.consent?[consent.name] != nil } }
 
-    /// Throws if a title or the address heading suggests a list of opt-outs, although no cell states one.
-    private func checkTitles() throws(Malformed) {
-        guard !states(.unsubscribed) else { return }
-        let heading = columns.filter { $0.field == .address }.map(\.survey.heading.text)
-        for row in table.titles + [.init(line: table.header?.line ?? 1, fields: heading)] {
-            let title = Heading(String(row.fields.filter { !$0.isEmpty }.joined(separator: " ").prefix(200)))
-            guard title.suggestsEnding || Words.neverSubscribed.occurs(in: title.name) else { continue }
-            throw Malformed(
-                line: row.line, text: "\"\(title.text)\" suggests that these contacts do not want mail",
-                advice: ["if so, use baton unsubscribes import", "otherwise, change that line"])
-        }
+    /// Whether a column or a title says that the file is about consent, as opposed to bounces.
+    package var isAboutConsent: Bool {
+        columns.contains { $0.rule != nil } || Words.leavingStems.occurs(in: Heading(optOutTitle?.text ?? "").name)
     }
 
     /// Looks for an opt-out in a row with too many or too few cells, which may be shifted by that difference.
@@ -142,7 +157,8 @@ package struct ImportFile {
             var time: String? { date.flatMap { WallTime(date: Array($0.utf8)) }?.rfc3339 }
             if let date { row.cells[index] = date }
             if let field = columns[index].field, !cell.isEmpty {
-                row.fields[field] = field == .at ? time : time ?? cell
+                row.fields[field] =
+                    field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
             }
             guard let consent = columns[index].consent(cell) else { continue }
             row.consent = max(row.consent ?? consent, consent)
@@ -154,5 +170,14 @@ package struct ImportFile {
             row.defect = "expected an address, got \"\(row.address.prefix(100))\""
         }
         return row
+    }
+}
+
+extension SeparatedTable.Row {
+    fileprivate var text: String { String(fields.filter { !$0.isEmpty }.joined(separator: " ").prefix(200)) }
+
+    fileprivate var suggestsOptOuts: Bool {
+        let title = Heading(text)
+        return title.suggestsEnding || Words.neverSubscribed.occurs(in: title.name)
     }
 }

@@ -23,10 +23,14 @@ package struct Subscribers {
         }
     }
 
+    package func isWithdrawal(_ row: ImportFile.Row) -> Bool {
+        row.isRefusal && row.consent == .neverSubscribed && contains(row.address)
+    }
+
+    private func contains(_ address: String) -> Bool { ids.contains(Contact.id(of: address, key: "")) }
+
     package func markWithdrawal(_ contact: inout ContactRequest, origin: String) {
-        guard contact.isRefusal, contact.consent == .neverSubscribed,
-            ids.contains(Contact.id(of: contact.address, key: ""))
-        else { return }
+        guard contact.isRefusal, contact.consent == .neverSubscribed, contains(contact.address) else { return }
         (contact.consent, contact.origin) = (.unsubscribed, origin)
     }
 }

@@ -4,7 +4,9 @@ internal import SMTP
 /// Parses values that occur in the requests of several features. `name` is the field name to use in error messages.
 package enum Parse {
     package static func mailbox(_ text: String, _ name: String) throws(ServiceError) -> String {
-        guard let address = try? Address(path: text.utf8) else {
+        // Text that was copied from a web page may have invisible characters around it.
+        let visible = text.trimmingScalars { !$0.isASCII && $0.properties.isDefaultIgnorableCodePoint }
+        guard let address = try? Address(path: visible.utf8) else {
             throw ServiceError("\(name): \(text) is not a valid address")
         }
         guard !address.domain.isEmpty else { throw ServiceError("\(name): \(text) has no domain") }

@@ -1,4 +1,5 @@
 internal import Campaigns
+internal import Configuration
 internal import Events
 internal import Glibc
 internal import ListFiles
@@ -144,13 +145,33 @@ private func change(_ path: String, _ arguments: Arguments) throws -> Int32 {
 /// Warns if there is no such contact list. That is not an error, because an application may use a list name in its requests without
 /// creating a contact list.
 private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
-    // Nodes of earlier versions have no lists of contacts.
-    guard let lists = (try? client.get("/api/v1/lists", as: ListsAnswer.self))?.lists,
-        !lists.contains(where: { $0.key == user && ($0.name == list || list == "*") }),
-        let similar = lists.first(where: { $0.name == list }) ?? lists.first(where: { $0.key == user || list == "*" })
-    else { return }
-    let text = "\(user) has no contacts in \(list); did you mean --user \(similar.key) --list \(similar.name)?"
-    Output.error("warning: \(printable(text))", level: .warning)
+    let lists = contactLists(client)
+    guard !lists.contains(where: { $0.key == user && ($0.name == list || list == "*") }) else { return }
+    let key = nearest(user, of: lists.map(\.key)) ?? lists.first { $0.name == list }?.key
+    let names = lists.filter { $0.key == key }.map(\.name)
+    guard let key = key ?? (list == "*" ? lists.first?.key : nil) else { return }
+    let hint =
+        (list == "*" ? list : nearest(list, of: names)).map { "did you mean --user \(key) --list \($0.shellQuoted)?" }
+        ?? "\(key) has the lists \(names.prefix(10).joined(separator: ", "))"
+    Output.error("warning: \(printable("\(user) has no contacts in \(list); \(hint)"))", level: .warning)
+}
+
+/// Empty for nodes of earlier versions, which have no lists of contacts.
+private func contactLists(_ client: AdminClient) -> [ListAnswer] {
+    (try? client.get("/api/v1/lists", as: ListsAnswer.self))?.lists ?? []
+}
+
+/// The subscribers of the lists that `--user` and `--list` select, if the file may withdraw their consent.
+private func subscribers(for file: ImportFile, _ client: AdminClient, _ arguments: Arguments) throws -> Subscribers {
+    var subscribers = Subscribers(readLike: file)
+    guard file.states(.neverSubscribed) else { return subscribers }
+    let (user, name) = (arguments.text("user"), arguments.text("list") ?? "*")
+    for list in contactLists(client) where list.key == user ?? list.key && [list.name, "*"].contains(name) {
+        try forEachContact(of: list.name, key: list.key, client) {
+            if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
+        }
+    }
+    return subscribers
 }
 
 private func importTable(_ arguments: Arguments) async throws -> Int32 {
@@ -167,12 +188,14 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
     }
     var summary = Summary(dryRun: arguments.has("dry-run"), columns: file.mapping)
     var (rows, leftOut) = ([(line: Int, entry: Entry)](), 0)
+    let subscribers = try subscribers(for: file, client, arguments)
     try file.forEachRow { row in
         if let defect = row.defect { return summary.refused.append(.init(line: row.line, text: defect)) }
         guard row.consent ?? .unsubscribed >= .neverSubscribed else { return leftOut += 1 }
         let entry = Entry(
             address: row.address, user: arguments.text("user") ?? row.fields[.user] ?? "",
-            list: arguments.text("list") ?? row.fields[.list] ?? "", at: row.fields[.at], origin: row.origin)
+            list: arguments.text("list") ?? row.fields[.list] ?? "", at: row.fields[.at],
+            origin: subscribers.isWithdrawal(row) ? "import" : row.origin)
         rows.append((row.line, entry))
         guard rows.count == UnsubscribesRequest.maximumCount else { return }
         try summary.send(rows, to: "unsubscribes", client)
@@ -181,6 +204,9 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
     try summary.send(rows, to: "unsubscribes", client)
     summary.leftOut = leftOut
     ImportFile.warn(ofSubscribers: leftOut)
+    if !summary.refused.isEmpty {
+        ImportFile.warn("opt-outs in skipped rows were not recorded, so correct them and import again before sending")
+    }
     if let user = arguments.text("user"), let list = arguments.text("list") {
         warnIfMisspelt(user: user, list: list, client)
     }

@@ -115,13 +115,11 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-func forEachContact(of list: String, _ client: AdminClient, _ arguments: Arguments, _ visit: (ContactAnswer) -> Void)
-    throws
-{
+func forEachContact(of list: String, key: String?, _ client: AdminClient, _ visit: (ContactAnswer) -> Void) throws {
     var next: String? = ""
     while let after = next {
-        let page: ContactsAnswer = try client.get(
-            listPath(list, "/contacts", ["after": after, "limit": "2000"], arguments))
+        let parameters = ["after": after, "limit": "2000", "key": key].compactMapValues(\.self)
+        let page: ContactsAnswer = try client.get(listPath(list, "/contacts", parameters))
         page.contacts.forEach(visit)
         next = page.next
     }
@@ -130,7 +128,7 @@ func forEachContact(of list: String, _ client: AdminClient, _ arguments: Argumen
 private func export(_ arguments: Arguments) async throws -> Int32 {
     let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
     var export = ContactExport()
-    try forEachContact(of: name, client, arguments) {
+    try forEachContact(of: name, key: arguments.text("key"), client) {
         export.add($0.email, unsubscribed: $0.unsubscribed, origin: $0.origin, attributes: $0.attributes)
     }
     Output.export(export.csv)

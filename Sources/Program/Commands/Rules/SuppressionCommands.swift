@@ -177,15 +177,16 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         let hint = ImportOptions.hint(heading, "ignore")
         ImportFile.warn("--\(field) applies only where the column \(heading) is empty; for all rows, add \(hint)")
     }
-    var (total, leftOut, samples) = (0, 0, [String]())
+    var (total, leftOut, samples, hasComplaints) = (0, 0, [String](), false)
     try file.forEachRow { row in
         guard row.defect == nil else { return }
-        guard SuppressionEntry(row) != nil else { return leftOut += 1 }
+        guard let entry = SuppressionEntry(row) else { return leftOut += 1 }
+        if entry.cause == "complaint" { hasComplaints = true }
         total += 1
         if samples.count < 3 { samples.append(row.address) }
     }
     ImportFile.warn(ofSubscribers: leftOut)
-    if file.mapping.contains(where: { $0.consent != nil }) {
+    if file.isAboutConsent || hasComplaints {
         ImportFile.warn(
             "a suppression also stops password resets; to stop only list mail, use baton unsubscribes import")
     }

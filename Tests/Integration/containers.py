@@ -169,6 +169,7 @@ def mistakes():
         ({"HOSTNAME_FILE": "/nonexistent"}, "BATON_HOSTNAME_FILE: /nonexistent cannot be read"),
         ({"SENDER_DOMAINS_FILE": "/dev/null"}, "is empty"),
         ({"USER": "app"}, "must be set together"),
+        ({"USER": "app", "PASSWORD": "$2y$10$" + "a" * 53}, "BATON_PASSWORD: expected the password itself"),
         ({"USER": "app", "PASSWORD": PASSWORD}, "BATON_AUTHENTICATION_WITHOUT_TLS=true"),
         ({"AUTHENTICATION_WITHOUT_TLS": "yes"}, "BATON_AUTHENTICATION_WITHOUT_TLS: expected true or false"),
     ]:

@@ -15,6 +15,7 @@ URL = "--allow-private --url http://127.0.0.1:{port}"
 STEPS = f"""
 key add crm --sender example.com
 key add crm --sender example.org --expires 2099-01-01
+key add crm --messages-per-hour 5
 key remove crm
 key add shop --sender example.com --take-over --priority low
 user add printer --sender example.com

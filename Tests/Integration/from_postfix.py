@@ -112,6 +112,10 @@ def staging():
         same(Comparison(stage, "transport_maps = hash:@dir@/transport", {
             "transport": "example.com smtp:[127.0.0.1]:@main@\n* error:staging"}), letters, 1)
     with Stage() as stage:
+        # This master.cf does not define the transport.
+        settings = "default_transport = discard:\ntransport_maps = inline:{example.com=smtp:[127.0.0.1]:9}"
+        listed(convert(stage, directory(stage, settings), "--dry-run").stdout, 'allow: ["example.com"]')
+    with Stage() as stage:
         same(Comparison(stage, """
             relayhost = [127.0.0.1]:@main@
             virtual_alias_maps = regexp:@dir@/virtual

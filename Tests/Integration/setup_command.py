@@ -165,6 +165,23 @@ def deployment():
         equal(files(stage), plain, "the files without the additions")
 
 
+def renewal():
+    """a certificate can be renewed in an edited configuration; a wrong name and a replaced network cause warnings"""
+    with Stage() as stage, Stage() as first, Stage() as second:
+        (pem, key), (new_pem, new_key) = certificate(first), certificate(second)
+        setup(stage, f"{MEMBER} --relay-from 10.0.0.20")
+        words = f"--relay-from 10.0.0.21 --public-name other.example --certificate-file {pem} --key-file {key}"
+        said = subprocess.run([BATON, "setup", "--directory", stage.directory, *words.split()],
+                              capture_output=True, text=True, check=True).stderr
+        check("10.0.0.20 may no longer relay" in said and "and not for other.example" in said, said)
+        edited = files(stage)[0] + "// edited\n"
+        Path(stage.directory, "baton.json5").write_text(edited)
+        setup(stage, f"--certificate-file {new_pem} --key-file {key}", 1)
+        setup(stage, f"--certificate-file {new_pem} --key-file {new_key}")
+        equal(Path(stage.directory, "tls.pem").read_text(), Path(new_pem).read_text(), "the certificate")
+        equal(files(stage)[0], edited, "the configuration")
+
+
 def joining():
     """a host with the cluster's secret gets a running node's settings and files, and delivers mail"""
     with Stage() as stage, Stage() as new, Stage() as outside:
@@ -207,4 +224,4 @@ def joining():
         a.kill()
 
 
-main(member, refusals, providers, former_presets, invitations, deployment, joining)
+main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining)

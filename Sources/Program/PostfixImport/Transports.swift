@@ -72,7 +72,10 @@ final class Transports {
         converter.services.first { $0.name == hop.transport && $0.type == "unix" }
     }
 
-    private func command(of hop: Hop) -> String { service(of: hop)?.command ?? "" }
+    /// Postfix defers mail for a transport that master.cf lacks, so `error` and `discard` stop mail without an entry too.
+    private func command(of hop: Hop) -> String {
+        service(of: hop)?.command ?? (["error", "discard", "retry"].contains(hop.transport) ? "retry" : "")
+    }
 
     // MARK: Routes
 

@@ -104,9 +104,10 @@ private final class EnvironmentSettings {
         if let problem = UsersFile.problem(of: name) { report.error("BATON_USER", nil, problem) }
         do throws(SecretFile.Refusal) {
             let text = String(decoding: try SecretFile.readText(path), as: UTF8.self)
-            guard StoredPassword(text: text) == nil, let password = StoredPassword(text, salt: Self.salt) else {
+            if let problem = UsersFile.problem(ofPassword: text) { throw SecretFile.Refusal(text: problem) }
+            guard let password = StoredPassword(text, salt: Self.salt) else {
                 let rule = "up to \(StoredPassword.maximumPassword) bytes without control characters"
-                throw SecretFile.Refusal(text: "expected a password, not its hash, of \(rule)")
+                throw SecretFile.Refusal(text: "expected a password of \(rule)")
             }
             return User(name: name, password: password, senders: list("BATON_SENDER_DOMAINS") ?? ["*"])
         } catch {

@@ -106,9 +106,11 @@ extension Configuration {
 
     private mutating func readRelayFrom(_ section: ConfigurationSection) {
         smtp.relayFrom = section.ranges("relayFrom", "an address or a network such as \"10.0.0.0/8\"")
-        for range in smtp.relayFrom where range.prefixLength == 0 {
+        // No organisation has a network as large as a /6; the private fc00::/7 is the largest legitimate one.
+        for range in smtp.relayFrom where range.prefixLength < 7 {
+            let extent = range.prefixLength == 0 ? "every address" : "much of the internet"
             section.warning(
-                "relayFrom", "\(range) matches every address: this is an open relay, and will be abused within hours")
+                "relayFrom", "\(range) matches \(extent): this is an open relay, and will be abused within hours")
         }
         let balancers = Set(smtp.listeners.flatMap(\.proxyProtocol))
         for balancer in balancers.sorted(by: { $0.description < $1.description }) {

@@ -28,6 +28,12 @@ extension ConfigurationText {
     /// This node's file with the shared settings of another file.
     package func adoptingSharedSettings(of other: Self) throws(ConfigurationProblem) -> Self {
         var result = self
+        // A service on all addresses is switched on everywhere, so a node's whole file also switches it off everywhere.
+        if other.nodeName != nil {
+            result.children.removeAll {
+                $0.key != "cluster" && $0["listen"]?.isWildcard == true && other[$0.key] == nil
+            }
+        }
         // Reparsing can attach a comment to a neighbouring entry. Repeat until the text is stable, so the merge is idempotent.
         for _ in 0..<4 {
             var merged = Self.merge(result, other, at: "") ?? result

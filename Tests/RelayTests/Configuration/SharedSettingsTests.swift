@@ -34,6 +34,13 @@ struct SharedSettingsTests {
                 == "{api:{listen:'0.0.0.0:2'}}")
     }
 
+    @Test("a node's whole file switches off a service on all addresses, and a file of shared settings does not")
+    func removedService() throws {
+        let own = "{node:{name:'b'},api:{listen:'0.0.0.0:2',certificateFile:'c'},health:{listen:'10.0.0.2:3'}}"
+        #expect(try merge(own, "{node:{name:'a'}}") == "{node:{name:'b'},health:{listen:'10.0.0.2:3'}}")
+        #expect(try merge(own, "{}") == own)
+    }
+
     @Test("only files in the configuration's directory are copied")
     func files() throws {
         let text = "{aFile:'a',bFile:'/etc/baton/b',cFile:'/etc/c',dFile:'../d',eFile:'${E}',add:{'X-File':'f'}}"

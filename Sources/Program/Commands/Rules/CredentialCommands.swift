@@ -20,7 +20,7 @@ enum CredentialCommands: String {
         OptionSpec("replace", nil, "changes an existing one; keeps what is not given"),
     ]
     static let rotation = [
-        OptionSpec("keep", "7d", "how long the old secret stays valid; 0 after a leak"),
+        OptionSpec("keep", "7d", "how long all old secrets stay valid at most; 0 after a leak"),
         OptionSpec("finish", nil, "ends the old secrets, and creates no new one"), expiresOption,
         OptionSpec("take-over", nil, "reads the new secret from a prompt or a pipe"),
     ]
@@ -30,7 +30,7 @@ enum CredentialCommands: String {
 
     func add(_ arguments: Arguments) async throws -> Int32 {
         let name = try arguments.plain(1...1, "one name")[0]
-        guard arguments.has("sender") || arguments.has("replace") else {
+        guard ["sender", "replace", "ensure"].contains(where: arguments.has) else {
             throw UsageError(
                 "--sender is missing: give an address or domain that \(name) may send from, or '*' for any")
         }

@@ -1,4 +1,5 @@
 internal import Configuration
+internal import EventLoop
 internal import FoundationEssentials
 internal import Glibc
 internal import Platform
@@ -64,6 +65,12 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
         Output.write(try Deployment(path).text(of: topic))
         return 0
     }
+    if arguments.has("certificate-file"), invitation == nil,
+        arguments.setupOption(besides: ["certificate-file", "key-file", "directory"]) == nil,
+        try renewCertificate(SetupFiles(directory: directory), arguments)
+    {
+        return 0
+    }
     let starts = arguments.has("start")
     if starts, postfix != nil || FileAccess.resolved(directory) != FileAccess.resolved("/etc/baton") {
         throw UsageError("--start conflicts with --from-postfix and --directory; start the node yourself")
@@ -121,6 +128,11 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
             "warning: a balancer or NAT gateway within \(plan.relayFrom.joined(separator: ", ")) would make this an "
                 + "open relay; name a balancer with --balancer")
     }
+    if let removed = existing?.plan.relayFrom.filter({ !plan.relayFrom.contains($0) }), !removed.isEmpty {
+        Output.error(
+            "warning: --relay-from replaces the list, so \(removed.joined(separator: ", ")) may no longer relay")
+    }
+    warnOfCertificateNames(text, in: directory)
     let owner = formerNode(data)
     // The data directory may belong to another node name: the standalone node that the package started.
     let former = host == nil || owner == host.map(ClusterPlan.name) ? nil : owner
@@ -166,11 +178,35 @@ extension Arguments {
     }
 }
 
+/// Replaces only the certificate, which also works for an edited configuration. Returns false if setup has installed none yet.
+private func renewCertificate(_ files: SetupFiles, _ arguments: Arguments) throws -> Bool {
+    let text = FileContent.read(files.configurationPath).map { String(decoding: $0, as: UTF8.self) }
+    guard let text, text.contains(bytes: "\"tls.pem\"") else { return false }
+    let given = ["tls.pem": arguments.text("certificate-file"), "tls.key": arguments.text("key-file")]
+    try files.install(text, files: given.compactMapValues { try $0.map(FileContent.require) })
+    warnOfCertificateNames(text, in: files.directory)
+    Output.line(
+        "replaced the certificate, which the node loads by itself; in a cluster, do the same on the other hosts")
+    return true
+}
+
+private func warnOfCertificateNames(_ configuration: String, in directory: String) {
+    guard let name = ClusterPlan.publicName(in: configuration)?.lowercased(), IPAddress(name) == nil,
+        let names = TLSCertificate(file: directory + "/tls.pem")?.names,
+        !names.contains(name), !names.contains("*." + (name.split(atFirst: ".")?.after ?? ""))
+    else { return }
+    Output.error(
+        "warning: clients will reject the certificate, because it is for "
+            + "\(printable(names.prefix(5).joined(separator: ", "))) and not for \(name)")
+}
+
 /// Restarts the service. The data of a `former` node is set aside, provided that it holds no mail.
 private func startNode(_ files: SetupFiles, replacing former: String?) async throws {
     func systemctl(_ action: String) throws {
         guard system("systemctl \(action) baton") == 0 else {
-            throw CommandFailure("systemctl \(action) baton failed; see: journalctl -u baton -n 5")
+            throw CommandFailure(
+                "systemctl \(action) baton failed; see: journalctl -u baton -n 5. "
+                    + "Once the node runs, continue with: baton setup --print ports (or urls, invitation)")
         }
     }
     let reading = try ServiceCheck.load(files.configurationPath)

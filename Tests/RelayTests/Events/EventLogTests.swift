@@ -11,6 +11,17 @@ import Testing
 
 @Suite("The event log")
 struct EventLogTests {
+    @Test(
+        "the public form of a clicked link is its origin alone",
+        arguments: ["/reset/TOKEN", "?k=TOKEN", "#TOKEN", "\\reset\\TOKEN", "/to/ann@example.net?k=TOKEN"],
+        ["", "user:TOKEN@"])
+    func publicLinks(_ rest: String, _ login: String) {
+        let message = MessageFacts(MessageID(ULID(high: 1, low: 2)), user: "shop", flags: .partial)
+        var click = MailEvent(.clicked, of: message, to: "ann@example.net", at: .epoch, serial: 1)
+        click.detail = "https://\(login)app.example.com\(rest)"
+        #expect(click.notes.map(\.note.publicText) == ["https://app.example.com"])
+    }
+
     @Test("trimming a small log to its size limit keeps the newest events")
     func smallLimit() async throws {
         let directory = try TemporaryDirectory()

@@ -54,12 +54,24 @@ extension MailEvent {
                 note.isSuperseded = report.isSuperseded
             }
         } else {
-            // Drop a URL's query if it may contain an address, because erasure cannot find encoded addresses.
-            let keepsQuery = !detail.contains(bytes: "@") && !detail.contains(bytes: "%40")
-            note.text = kind == .clicked ? String(detail.prefix { $0 != "#" && (keepsQuery || $0 != "?") }) : detail
+            note.text = kind == .clicked ? MailEvent.recordedLink(detail) : detail
             (note.serial, note.source) = (Int64(bitPattern: serial), machine)
         }
         return [(subject, note)]
+    }
+
+    /// The URL without its login and fragment. Its host ends at `/` or `?`, so that the origin can be shown without the secrets.
+    private static func recordedLink(_ url: String) -> String {
+        guard let (scheme, rest) = url.split(atFirst: ":") else { return url }
+        // Browsers read a backslash like a slash (URL Standard §4.4).
+        let link = rest.utf8.drop { $0 == 0x2f || $0 == 0x5c }.prefix { $0 != UInt8(ascii: "#") }
+        let authority = link.prefix { !"/\\?".utf8.contains($0) }
+        let host = authority.split(separator: UInt8(ascii: "@")).last ?? authority
+        var path = String(decoding: link.dropFirst(authority.count), as: UTF8.self)
+        // Drop the query if it may contain an address, because erasure cannot find encoded addresses.
+        if path.contains(bytes: "@") || path.contains(bytes: "%40") { path = path.split(atFirst: "?")?.before ?? path }
+        return "\(scheme)://\(String(decoding: host, as: UTF8.self))"
+            + (path.removing(prefix: "\\").map { "/" + $0 } ?? path)
     }
 
     private var tracked: MailNote {

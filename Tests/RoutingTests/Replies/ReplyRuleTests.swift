@@ -157,6 +157,11 @@ struct ReplyRuleTests {
         #expect(ReplyClassifier.standard.classify(354, "End data with <CR><LF>.<CR><LF>").against == .nothing)
         #expect(ReplyClassifier.standard.classify(251, "will forward").replyClass == .acceptedWithWarning)
     }
+
+    @Test("a provider's unsubscribe does not say that the address is unknown")
+    func providerUnsubscribe() {
+        #expect(ReplyClassifier.standard.classify(550, "Not delivering to unsubscribed address").replyClass == .other)
+    }
 }
 
 extension ReplyClassifier {

@@ -138,6 +138,9 @@ struct SendingAPI: HTTPService {
     }
 
     func key(_ credentials: Credentials) throws(RequestError) -> SendingKey {
+        guard !keys.isCatchingUp else {
+            throw RequestError(.notNow, "this node has not fetched the API keys from the other nodes yet; try again")
+        }
         switch credentials {
         case .none:
             throw RequestError(.missingKey, "expected an API key: Authorization: Bearer KEY (baton key add NAME)")

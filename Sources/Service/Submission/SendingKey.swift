@@ -60,8 +60,15 @@ package final class SendingKeys: Sendable {
     }
 
     private let table = Mutex(Table())
+    private let mayBeStale = Atomic(false)
 
     package init() {}
+
+    /// True while a starting node waits for its peers' records, in which a key may have been revoked or added.
+    package var isCatchingUp: Bool {
+        get { mayBeStale.load(ordering: .acquiring) }
+        set { mayBeStale.store(newValue, ordering: .releasing) }
+    }
 
     package func key(secret: [UInt8]) -> SendingKey? {
         let hash = SendingKey.hash(secret)

@@ -13,7 +13,7 @@ package final class ClusterCredentials {
     private static let interval = Duration.milliseconds(250)
     /// After this time a change is in effect on every reachable node.
     package static let delay = interval * 2
-    /// How long a starting node keeps its listeners closed while it waits for its peers' records.
+    /// How long a starting node authenticates nobody while it waits for its peers' records.
     private static let catchUpTimeout = Duration.seconds(10)
 
     private unowned let host: NodeHost
@@ -21,7 +21,7 @@ package final class ClusterCredentials {
     private let worker = WorkThread("credentials")
     private var configuration: Configuration
     private var decoded = DecodedCredentials()
-    /// Listeners stay closed until the records have caught up or this deadline passes, to avoid using outdated credentials.
+    /// Until the records have caught up or this deadline passes, the SMTP listeners stay closed and the API responds with 503.
     private var catchUpDeadline: Instant?
     private(set) var managedKeys: [ManagedKey] = []
 
@@ -31,6 +31,7 @@ package final class ClusterCredentials {
     init(_ host: NodeHost, _ pipeline: Pipeline, _ configuration: Configuration) {
         (self.host, self.pipeline, self.configuration) = (host, pipeline, configuration)
         if host.peers != nil { catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout }
+        host.keys.isCatchingUp = isCatchingUp
         decoded.update(changedRecords())
         apply(Set(DecodedCredentials.kinds))
     }
@@ -62,7 +63,13 @@ package final class ClusterCredentials {
             }
             apply(Set(changed.keys))
         }
-        if let deadline = catchUpDeadline, hasCaughtUp || Clock.instant() >= deadline { catchUpDeadline = nil }
+        guard let deadline = catchUpDeadline else { return }
+        // The wait begins with the first live peer, unless the node can accept mail alone.
+        if !host.peerNames.isEmpty, host.livePeers.isEmpty, host.admission() != nil {
+            catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout
+        } else if hasCaughtUp || Clock.instant() >= deadline {
+            (catchUpDeadline, host.keys.isCatchingUp) = (nil, false)
+        }
     }
 
     private var isReadyWithoutPeers: Bool { host.admission() == nil && host.peerNames.isEmpty }

@@ -14,7 +14,7 @@ final class RecordsBarrier {
 
     init(_ host: NodeHost) { self.host = host }
 
-    /// Returns false after `timeout`, because an operator must be able to act while peers hang.
+    /// Returns false without a live majority, and after `timeout`, because an operator must be able to act while peers hang.
     func wait() async -> Bool {
         let (host, peers, deadline) = (host, host.livePeers, Clock.instant() + RecordsBarrier.timeout)
         for peer in peers {
@@ -27,12 +27,13 @@ final class RecordsBarrier {
                 self.digests.append(digest ?? RecordsDigest(heads: []))
             }
         }
-        let needed = min(host.clusterSize / 2, peers.count)
+        let majority = (host.peerNames.count + 1) / 2
+        let needed = min(majority, peers.count)
         // Wait until normal replication has delivered the records that enough peers' digests list.
         while digests.count(where: { digest in host.borrow { $0.hasRecords(in: digest) } }) < needed {
             guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return false }
         }
-        return true
+        return needed == majority
     }
 
     /// Responds to a barrier request with a digest of this node's records. Returns nil for any other request.

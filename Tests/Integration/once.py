@@ -10,7 +10,8 @@ from itertools import pairwise
 from broadcasts import await_sent, prepare, recipients
 from event_support import ANN, Service, links
 from machines import Clock, await_safe, paused
-from support import Stage, check, equal, main, until
+from stage import can_connect
+from support import Stage, check, command, equal, main, preloading, until, write_file
 
 
 def keyed(service, node, key, text="Hello"):
@@ -131,6 +132,31 @@ def late_events():
         check(len(reader.events) < 35, f"{len(reader.events)} events were read, of 27")
 
 
+def abandoned_broadcast():
+    """The retry of a broadcast whose node died while starting it sends it once"""
+    with Stage() as stage:
+        with preloading(stage, "faults"):
+            service = Service(stage, 3).start()
+        a, b, c = service.nodes
+        prepare(service, 5)
+        await_safe(a)
+        body = {"list": "news", "template": "issue", "from": "news@example.com"}
+        # The node opens no journal until a peer has stored the broadcast.
+        write_file(stage, "faults", "".join(f"delay {node.data}/store 0 {2**62} 600000\n" for node in (a, b)))
+        with ThreadPoolExecutor() as pool:
+            pool.submit(service.call, "POST", "/api/v1/broadcasts", body, c)
+            (first,) = until(lambda: service.json("broadcast", "list", node=c)["broadcasts"], "it is stored")
+            c.kill()
+        write_file(stage, "faults", "")
+        until(lambda: service.json("broadcast", "list")["broadcasts"], "a peer has the broadcast")
+        until(lambda: service.call("POST", "/api/v1/broadcasts", body, b).status == 200, "the retry succeeds")
+        (second,) = (one for one in service.json("broadcast", "list")["broadcasts"] if one["id"] != first["id"])
+        c.start()
+        await_sent(service, second["id"])
+        equal(service.json("broadcast", "show", first["id"])["state"], "cancelled", "the first broadcast")
+        equal(Counter(recipients(service).values()), {1: 5}, "copies per contact")
+
+
 def released_cursor():
     """A cursor in the format of 0.2.0 continues after its event"""
     with Stage() as stage:
@@ -144,17 +170,25 @@ def released_cursor():
 
 
 def returning_node():
-    """A node that was down knows the keys that were added and removed meanwhile, as soon as it is ready"""
+    """A node that was down neither accepts nor revives a key that was removed meanwhile, and learns of new ones"""
     with Stage() as stage:
         service = Service(stage, 3).start()
         node = service.nodes[2]
         node.stop()
         service.run("key", "add", "new", "--sender", "example.com")
         service.run("key", "remove", "shop")
-        node.start()
-        equal(service.call("GET", "/api/v1/events", node=node).status, 401, "status for the removed key")
+        with paused(*service.nodes[:2]):
+            node.launch()
+            until(lambda: can_connect(node.api), "the API listens")
+            equal(service.call("GET", "/api/v1/events", node=node).status, 503, "status before it has caught up")
+            done = command(node, "key", "add", "shop", "--replace", "--messages-per-hour", "5")
+            check("nothing was changed" in done.stderr, f"a stale node rewrites the key: {done.stdout}{done.stderr}")
+        node.await_ready()
+        for each in service.nodes:
+            equal(service.call("GET", "/api/v1/events", node=each).status, 401, "status for the removed key")
         service.run("key", "remove", "new", node=node)
 
 
 if __name__ == "__main__":
-    main(concurrent_keys, replaced_hosts, concurrent_broadcasts, late_events, released_cursor, returning_node)
+    main(concurrent_keys, replaced_hosts, concurrent_broadcasts, abandoned_broadcast, late_events, released_cursor,
+         returning_node)

@@ -53,6 +53,8 @@ struct Broadcast: Sendable {
     var progress = Progress()
     /// When `progress` was written.
     var updated: WallTime
+    /// Its journal was opened. Until this is stored, the journal's owner queues nothing (`store.md`, 'Claims').
+    var isStarted = false
     var isPaused = false
     var isCancelled = false
     /// Its journal is closed.

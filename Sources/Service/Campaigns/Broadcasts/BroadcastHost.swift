@@ -119,7 +119,11 @@ package final class BroadcastHost: Sendable {
                 // If no majority is reachable, the next review tries again.
                 if await relay.isStoreCurrent() { _ = try await store.finish(broadcast, broadcast.progress) }
             } else if broadcast.state == .interrupted {
-                problems.append(Problem(broadcast, "no node has reported on it since \(broadcast.updated.rfc3339)"))
+                let reason =
+                    broadcast.isStarted
+                    ? "no node has reported on it since \(broadcast.updated.rfc3339)"
+                    : "its node failed while starting it, so send it again"
+                problems.append(Problem(broadcast, reason))
             } else if broadcast.state == .sending, broadcast.progress.isBlocked {
                 problems.append(Problem(broadcast, broadcast.progress.waitingFor ?? ""))
             }

@@ -24,6 +24,7 @@ struct BroadcastRun {
     private var mail: BulkMail?
     private var progress: Broadcast.Progress?
     private var missingSince: WallTime?
+    private var hasAnnouncedStart = false
     /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
     private var retryAt: WallTime?
     var lastError = ""
@@ -38,6 +39,13 @@ struct BroadcastRun {
             return await abandon(status, at: now)
         }
         missingSince = nil
+        if !hasAnnouncedStart, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
+            // A retry cancels a broadcast that has not started. Both write and then read, so one sees the other's write.
+            if try await store.setStarted(broadcast.id) == .done {
+                hasAnnouncedStart = await host.relay.catchUpStore()
+            }
+            return hasAnnouncedStart
+        }
         if !broadcast.isPaused, host.relay.pipeline.quarantine.contains(broadcast.id.ulid) {
             // Store a quarantined broadcast as paused, so that older releases stop it too. On failure the next step retries.
             _ = try await store.setPaused(broadcast.id, true)

@@ -1,4 +1,5 @@
 internal import Contacts
+internal import EventLoop
 internal import Journal
 internal import MailAPI
 internal import NodeServices
@@ -34,6 +35,7 @@ extension CampaignService {
         defer { host.relay.release(claim) }
         // Catch up, so that the duplicate check sees any broadcast that the previous holder of the claim started.
         try await services.waitForStore()
+        if asked.dryRun != true { try await cancelUnstarted(to: list, store) }
         let overlaps = try await checkAgainstOthers(draft.definition, isRepeatAllowed: asked.again == true, store)
         if let expected = asked.expectedContacts, expected != draft.definition.contacts {
             throw ServiceError(
@@ -55,6 +57,30 @@ extension CampaignService {
         return answer
     }
 
+    /// Cancels the list's broadcasts whose node died while starting them, which would block their retry. Call it with the claim.
+    private func cancelUnstarted(to list: ListID, _ store: BroadcastStore) async throws(ServiceError) {
+        guard await services.state.status().versions.mayWrite(3) else { return }
+        for broadcast in try await store.unfinished(at: services.state.time())
+        where broadcast.definition.list == list && !broadcast.isStarted && !broadcast.isCancelled {
+            try await confirm(store.cancel(broadcast.id), as: .init("cancelled \(broadcast.id), which never started"))
+            try await services.waitForStore()
+            if try await hasQueuedNothing(broadcast.id, store) { continue }
+            throw ServiceError(
+                "the broadcast \(broadcast.id) seemed abandoned and was cancelled just as it started; to reach the "
+                    + "other contacts, add --rest-of \(broadcast.id)", .conflict)
+        }
+    }
+
+    /// Waits briefly for the owner's final count if a cancelled broadcast has started after all.
+    private func hasQueuedNothing(_ id: JournalID, _ store: BroadcastStore) async throws(ServiceError) -> Bool {
+        for _ in 0..<50 {
+            guard let found = try await store.find(id, at: services.state.time()), found.isStarted else { return true }
+            if found.isFinished { return found.progress.cursor.queued == 0 }
+            guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { break }
+        }
+        return false
+    }
+
     /// Stores the broadcast, then opens its journal. No other code opens a broadcast's journal, so there is at most one, and it
     /// never exists without the stored broadcast.
     private func start(_ broadcast: Broadcast, _ draft: Draft, isRepeatAllowed: Bool, _ store: BroadcastStore)
@@ -74,7 +100,11 @@ extension CampaignService {
             }
             outcome = await host.relay.produce(.open(broadcast.id, CursorRecord(BroadcastCursor().encoded)))
         }
-        guard outcome != .done else { return host.wake() }
+        guard outcome != .done else {
+            // Before the claim is released, so that the next holder does not cancel it. The owner repeats a failed write.
+            _ = try? await store.setStarted(broadcast.id)
+            return host.wake()
+        }
         // The journal may still open later, so cancel the broadcast. Its owner gets the cancellation even without a majority now.
         _ = try await store.cancel(broadcast.id)
         let reason = if case .refused(let text) = outcome { text } else { "too few nodes responded" }
@@ -229,14 +259,20 @@ extension CampaignService {
         }
         guard !isRepeatAllowed else { return [] }
         let unfinished = Set(others.map(\.id))
+        // While the clocks disagree, any of the latest broadcasts may have started a moment ago.
+        let isTimeAgreed = Clock.agreedWall(grace: .zero) != nil
         try await store.forEach(at: now) { broadcast in
             if broadcast.id != id, !unfinished.contains(broadcast.id) { others.append(broadcast) }
             return now - broadcast.id.ulid.time < .days(1) || broadcast.id.description > new.restOf ?? "~"
+                || !isTimeAgreed && others.count < 200
         }
-        let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? now
+        let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? (isTimeAgreed ? now : nil)
+        // Ignore what `cancelUnstarted` cancels, so that a dry run gives the result of the real one.
+        let mayBeAbandoned = await services.state.status().versions.mayWrite(3)
         var warnings: [String] = []
-        for other in others where other.definition.list == new.list {
-            if let warning = try other.overlap(with: new, starting: start) { warnings.append(warning) }
+        for other in others where other.definition.list == new.list && (other.isStarted || id != nil || !mayBeAbandoned)
+        {
+            if let warning = try other.overlap(with: new, starting: start ?? other.start) { warnings.append(warning) }
         }
         return warnings
     }

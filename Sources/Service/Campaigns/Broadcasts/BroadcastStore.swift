@@ -16,7 +16,7 @@ package struct BroadcastStore: Sendable {
     }
 
     /// Each part has its own store entry, so that no concurrent write can undo a cancellation or the final progress.
-    private enum Part: String { case active, paused, cancelled, progress, final, template, layout, report }
+    private enum Part: String { case active, started, paused, cancelled, progress, final, template, layout, report }
 
     private static let definitions = "broadcasts"
     private static let parts = "broadcast-parts"
@@ -42,7 +42,7 @@ package struct BroadcastStore: Sendable {
     // MARK: Reading
 
     func find(_ id: JournalID, at now: WallTime) async throws(ServiceError) -> Broadcast? {
-        let wanted = [Part.paused, .cancelled, .progress, .final].map { BroadcastStore.key(id, $0) }
+        let wanted = [Part.started, .paused, .cancelled, .progress, .final].map { BroadcastStore.key(id, $0) }
         let (stored, parts) = try await store.query { file throws(DatabaseError) in
             try (
                 file.entry(id.description, in: BroadcastStore.definitions),
@@ -56,7 +56,8 @@ package struct BroadcastStore: Sendable {
         let progress = entry(.final) ?? entry(.progress)
         let broadcast = Broadcast(
             id: id, definition: try stored.decoded(), progress: try progress?.decoded() ?? .init(),
-            updated: (progress ?? stored).time, isPaused: entry(.paused) != nil, isCancelled: entry(.cancelled) != nil,
+            updated: (progress ?? stored).time, isStarted: progress != nil || entry(.started) != nil,
+            isPaused: entry(.paused) != nil, isCancelled: entry(.cancelled) != nil,
             isFinished: entry(.final) != nil, now: now)
         // Validate the counts, because a restored backup can contain arbitrary numbers.
         let counts =
@@ -158,6 +159,10 @@ package struct BroadcastStore: Sendable {
         return try await store.save(entries)
     }
 
+    func setStarted(_ id: JournalID) async throws(ServiceError) -> RecordOutcome {
+        try await store.save([BroadcastStore.marker(id, .started)])
+    }
+
     package func setPaused(_ id: JournalID, _ isPaused: Bool) async throws(ServiceError) -> RecordOutcome {
         try await store.save([BroadcastStore.marker(id, .paused, isSet: isPaused)])
     }
@@ -178,7 +183,9 @@ package struct BroadcastStore: Sendable {
         let id = broadcast.id
         return try await store.save(
             [StoreEntry(BroadcastStore.key(id, .final), in: BroadcastStore.parts, json: progress)]
-                + [Part.active, .progress, .template, .layout].map { BroadcastStore.marker(id, $0, isSet: false) }
+                + [Part.active, .started, .progress, .template, .layout].map {
+                    BroadcastStore.marker(id, $0, isSet: false)
+                }
                 + (keepingAudience ? [] : removalOfAudience(broadcast)))
     }
 

@@ -4,10 +4,10 @@
 import time
 from datetime import UTC, datetime
 
-from broadcasts import prepare, start
+from broadcasts import SEND, await_sent, prepare, start
 from event_support import ANN, BUSY, Service
 from machines import DAY, Clock, await_safe
-from support import Stage, check, equal, main, submit, until
+from support import Stage, check, command, equal, main, submit, until
 
 CONTENT = b"Subject: hello\r\n\r\nHello\r\n"
 
@@ -22,6 +22,7 @@ def boots_ahead():
         service = Service(stage, 3, delivery={"retry": ["1s"], "lifetime": "1d"}).start()
         a, b, c = service.nodes
         submit(a, CONTENT, to=[BUSY])
+        service.run("queue", "suspend", "--to-domain", "closed.example", "--until", "1d", "--reason", "test", "--yes")
         await_safe(a)
         c.kill()
         clock = Clock(c)
@@ -29,6 +30,8 @@ def boots_ahead():
         clock.launch().await_ready()
         until(lambda: "clock" in a.problems(), "the wrong clock is reported")
         check("peer-refused" not in a.problems(), "the node with the wrong clock is reported as refused")
+        message = {"from": "shop@example.com", "to": "ann@closed.example", "subject": "Hello", "text": "Hello"}
+        equal(service.call("POST", "/api/v1/messages", message, c).status, 429, "status for a suspended domain")
         for node in (a, b):
             service.run("drain", node.name, "--yes")
         until(lambda: deferrals(c) >= 2, "the node with the wrong clock retries the message")
@@ -79,6 +82,23 @@ def no_agreement():
         until(lambda: len(service.upstream.mail) == 4, "the broadcast arrives", 60)
 
 
+def repeated_broadcast():
+    """A node whose clock is disputed does not take a broadcast that has just been sent for an old one"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        a, b, c = service.nodes
+        prepare(service, 1)
+        await_sent(service, start(service))
+        await_safe(a)
+        for node in (b, c):
+            node.kill()
+        clock = Clock(c)
+        clock.set(2 * DAY)
+        clock.launch().await_ready()
+        done = command(c, *SEND, "--yes")
+        check("has the same audience and template" in done.stderr, done.stdout + done.stderr)
+
+
 def brief_step():
     """The history keeps its messages and records their outcomes while the majority's clocks are briefly years ahead"""
     with Stage() as stage:
@@ -121,4 +141,4 @@ def scheduled_without_agreement():
 
 
 if __name__ == "__main__":
-    main(boots_ahead, no_future_ids, no_agreement, brief_step, scheduled_without_agreement)
+    main(boots_ahead, no_future_ids, no_agreement, repeated_broadcast, brief_step, scheduled_without_agreement)

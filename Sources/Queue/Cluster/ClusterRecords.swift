@@ -67,6 +67,7 @@ package struct ClusterRecords: Sendable {
     /// The highest version of this disk's own writes that a peer has reported; new versions must exceed it. It is ahead of the
     /// local file only after the disk was rolled back.
     private var ownFloor = WallTime(milliseconds: 0)
+    private var clockSteps: UInt64 = 0
 
     package init(me: ReplicaID) { self.me = me }
 
@@ -113,8 +114,12 @@ package struct ClusterRecords: Sendable {
         current.kinds[kind]?.keys.count { current.records[$0]?.isVisible(at: now) ?? false } ?? 0
     }
 
-    /// A counter that increases whenever a record of this kind changes. Reaching an expiry time does not increase it.
-    package func changes(ofKind kind: String) -> UInt64 { current.kinds[kind]?.changes ?? 0 }
+    /// A counter that increases whenever a record of this kind changes, or the clock steps. Reaching an expiry time does not
+    /// increase it.
+    package func changes(ofKind kind: String) -> UInt64 { current.kinds[kind].map { $0.changes + clockSteps } ?? 0 }
+
+    /// Makes readers read the records again, because some that seemed expired may be in force after all.
+    package mutating func noteClockStep() { clockSteps += 1 }
 
     /// Whether any record of this kind exists, including removed and expired ones.
     package func has(kind: String) -> Bool { !(current.kinds[kind]?.keys.isEmpty ?? true) }

@@ -81,6 +81,8 @@ package struct Node: ~Copyable, Sendable {
         if let step = clock.observe(now) {
             waits.review.messages = 0..<queue.places
             effects.append(.note(.clockStepped(by: step)))
+            shared.records.noteClockStep()
+            applyRecords(now, &effects)
         }
         switch event {
         case .cluster(.received(.recordsDigest(let digest), from: let peer, _)):

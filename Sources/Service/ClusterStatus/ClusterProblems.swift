@@ -167,7 +167,8 @@ package struct ClusterProblems {
         guard !words.isEmpty else { return nil }
         let effect =
             !waiting.isEmpty
-            ? "scheduled mail, expiry and deletion wait on \(waiting.map(\.name).joined(separator: ", "))"
+            ? "scheduled mail, the expiry of mail and deletion wait on \(waiting.map(\.name).joined(separator: ", ")); "
+                + "credentials and rules expire by each node's own clock"
             : off.isEmpty
                 ? "that node may reject valid TLS certificates, which it checks by its system clock"
                 : "timestamps in mail, logs and traces are wrong, and retries may run early after a takeover"

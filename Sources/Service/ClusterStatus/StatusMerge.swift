@@ -40,6 +40,11 @@ package struct StatusMerge {
         // The most severe first; the order is otherwise kept.
         all.problems =
             all.problems.filter { $0.severity != "warning" } + all.problems.filter { $0.severity == "warning" }
+        // A node that its peers refuse sees them as down, so the refusal is the cause of its other problems.
+        if !all.copies.majority {
+            let refused = Problem.Kind.peerRefused.rawValue
+            all.problems = all.problems.filter { $0.name == refused } + all.problems.filter { $0.name != refused }
+        }
         all.warnings = all.problems.count { $0.severity == "warning" }
         all.verdict = verdict(all)
         all.summary = StatusSummary(all).text

@@ -46,7 +46,7 @@ enum PeerFeedback {
 
     static let batch = 50
     /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.identify`.
-    static let maximumBytes = PeerQuestions.part - 1024 - batch * 384
+    static let maximumBytes = PeerQuestions.part - 1024 - batch * 448
 
     static func encode(_ value: some Encodable) -> [UInt8] {
         (try? JSONEncoder().encode(value)).map { Array($0) } ?? []
@@ -77,6 +77,8 @@ struct WireEvent: Codable {
     /// For `settle` only: the recipient's index in the message `sentID`. `sentAt` is the time of the upstream's `250`.
     var index: UInt32?
     var sentAt: Int64?
+    /// For `settle` only. Without it, the owner could not tell a finished message from one that it never had.
+    var journal: String?
 
     init(_ event: ReportedEvent) {
         kind = event.kind.rawValue
@@ -101,12 +103,14 @@ struct WireEvent: Codable {
             report.record.message.description, String(decoding: report.record.recipient, as: UTF8.self)
         )
         (index, sentAt) = (report.index.map { UInt32(clamping: $0) }, report.sent?.at.milliseconds)
+        journal = report.sent?.journal?.description
     }
 
     var sent: SentIndex.Sent? {
         guard let id = sentID.flatMap({ ULID(text: $0) }), let index else { return nil }
         let time = sentAt.map { WallTime(milliseconds: min(max(0, $0), 1 << 42)) } ?? id.time
-        return SentIndex.Sent(message: MessageID(id), journal: nil, recipient: Int(index), at: time, isOwn: false)
+        let journal = journal.flatMap { ULID(text: $0) }.map { JournalID($0) }
+        return SentIndex.Sent(message: MessageID(id), journal: journal, recipient: Int(index), at: time, isOwn: false)
     }
 
     /// Nil for a kind that this version does not know.

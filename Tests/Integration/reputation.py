@@ -3,6 +3,7 @@
 
 import json
 import re
+from datetime import UTC, datetime, timedelta
 from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 
@@ -134,9 +135,25 @@ def broadcast():
         equal(until(lambda: holds(service.node), "a hold", 120), [{"user": "shop", "broadcast": identifier}], "holds")
         service.send("Receipt")
         upstream.find(b"Receipt")
+        check("the end of a hold" in service.run("broadcast", "show", identifier), "the broadcast does not show the hold")
         service.run("reputation", "cancel", "--user", "shop", "--yes")
         broadcasts.await_broadcast(service, identifier, lambda found: found["state"] == "cancelled", "it is cancelled")
         check(len(upstream.rejected) <= 300, f"{len(upstream.rejected)} bounces")
+
+
+def scheduled_broadcast():
+    """Holding a key's queued mail warns of its broadcasts, and cancelling its hold includes scheduled ones"""
+    with Stage() as stage:
+        service = Service(stage).start()
+        broadcasts.prepare(service, 3)
+        tomorrow = (datetime.now(UTC) + timedelta(days=1)).isoformat(timespec="seconds")
+        identifier = broadcasts.start(service, "--at", tomorrow)
+        said = command(service.node, "queue", "hold", "--user", "shop", "--yes").stderr
+        check(identifier in said and "reputation hold --user shop" in said, said)
+        service.run("reputation", "hold", "--user", "shop")
+        check(identifier in service.run("reputation", "cancel", "--user", "shop", "--dry-run"), "the dry run omits it")
+        service.run("reputation", "cancel", "--user", "shop", "--yes")
+        equal(service.json("broadcast", "show", identifier)["state"], "cancelled", "the state")
 
 
 def warning():
@@ -178,4 +195,4 @@ def ordinary_mail():
 
 
 if __name__ == "__main__":
-    main(incidents, late_bounces, broadcast, warning, ordinary_mail)
+    main(incidents, late_bounces, broadcast, scheduled_broadcast, warning, ordinary_mail)

@@ -8,6 +8,7 @@ import time
 from pathlib import Path
 
 import postfix
+from event_support import Service
 from hosted_provider import FORMS, Provider
 from stage import BATON, Skipped, Stage, check, free_port, main, until
 from support import Upstream, command, equal, submit, write_file
@@ -82,6 +83,46 @@ def takeover():
         for name, state in (("ann", "delivered"), ("bob", "bounced")):
             words = ("find", "--to", f"{name}@hotmail.com", "--state", state)
             until(lambda words=words: command(b, *words).returncode == 0, f"{name} is {state}")
+
+
+def finished_mail():
+    """after a handover, each node records a bounce for finished mail whose journal still has kept mail"""
+    with Stage() as stage:
+        nodes, first, _ = start(stage, 3)
+        for name in ("kept", "a", "b", "c"):
+            send(nodes[0], f"{name}@example.net")
+        for node in nodes:
+            first.report(node, f"{node.name}@example.net", "delivered")
+        await_kept(nodes[0], 1)
+        nodes[0].stop()
+        nodes[0].start()
+        run(nodes[0], "wait", "--for", "can-lose-one")
+        for node in nodes:
+            answer = first.report(node, f"{node.name}@example.net", "bounced", "550 5.1.1 User unknown")
+            equal(answer["new"], 1, f"new reports on {node.name}")
+
+
+def cancellation():
+    """kept mail is not resent after it was cancelled, or its sender was removed with --hold, even if it was deferred"""
+    with Stage() as stage:
+        service = Service(stage, tracking=False, upstream=(first := Provider(stage, "first")))
+        node, second = service.node, Provider(stage, "second")
+        node.configuration |= {"upstreams": [first.settings(), second.settings()], "routes": ROUTES,
+                               "feedback": {"listen": f"127.0.0.1:{free_port()}"}}
+        node.write()
+        service.start()
+        addresses = [f"{name}@example.net" for name in ("ann", "bob", "carl")]
+        for address in addresses:
+            service.send("Offer", address)
+        first.report(node, addresses[1], "deferred", "451 4.7.650 Rate limited")
+        await_kept(node, 3)
+        run(node, "queue", "cancel", "--state", "unconfirmed", "--to", addresses[0], "--yes")
+        await_kept(node, 2)
+        check("will not be resent: 2" in run(node, "key", "remove", "shop", "--hold"), "the kept mail is not reported")
+        for address in addresses:
+            first.report(node, address, "bounced", BLOCK)
+        await_kept(node, 0)
+        equal(second.recipients(), [], "resent")
 
 
 def final_results():
@@ -244,4 +285,5 @@ def by_mail():
 
 
 if __name__ == "__main__":
-    main(formats, takeover, final_results, rules, limits, silence, late_confirmation, by_mail)
+    main(formats, takeover, finished_mail, cancellation, final_results, rules, limits, silence, late_confirmation,
+         by_mail)

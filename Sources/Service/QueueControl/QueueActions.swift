@@ -1,6 +1,6 @@
 internal import FoundationEssentials
 internal import HTTP
-internal import Node
+package import Node
 package import NodeServices
 internal import Primitives
 
@@ -56,6 +56,15 @@ extension QueueService {
         return answer
     }
 
+    /// Discards the kept copies of a sender's mail, which a provider's block would otherwise send through another upstream.
+    package func cancelKept(of scope: SenderScope, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
+        var (action, filter) = (ActionRequest(verb: Command.Verb.cancel.rawValue), ActionRequest.Filter())
+        (filter.sender, filter.state) = (scope, MessageStatus.State.unconfirmed.rawValue)
+        action.filter = filter
+        guard await services.state.status().versions.mayWrite(3) else { return ActionAnswer(action, matched: 0) }
+        return try await act(action, for: caller)
+    }
+
     /// Builds the filter for `resend`. Without ids it must name an upstream, or mail at healthy upstreams would be duplicated.
     private func unconfirmed(_ given: ActionRequest.Filter, isByID: Bool) async throws(ServiceError)
         -> ActionRequest.Filter
@@ -84,7 +93,7 @@ extension QueueService {
         // Releasing everything after an outage must not send mail early that its sender scheduled.
         filter.withoutScheduled =
             (verb == .retry || verb == .release) && filter.ids.isEmpty && filter.state == nil
-        filter.unfinishedOnly = filter.ids.isEmpty
+        (filter.unfinishedOnly, filter.withAllKept) = (filter.ids.isEmpty, verb == .cancel)
         let (messages, matched) = await find(
             filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: RequestLimits.acted)
         let status = await services.state.status()

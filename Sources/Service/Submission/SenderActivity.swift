@@ -85,7 +85,7 @@ package final class SenderActivity: Sendable {
                     summary: "\(use.client) uses a secret of \(use.name) that expires at \(use.expiry?.rfc3339 ?? "")",
                     effect: "its mail will be refused from then on", baton: "accepts the secret until then",
                     you:
-                        "give the application the current secret, or extend --expires: baton key list · baton user list"
+                        "give the application the current secret, or extend --expires: baton key show NAME · baton user show NAME"
                 )
             }
     }

@@ -1,3 +1,4 @@
+internal import Campaigns
 internal import FoundationEssentials
 internal import Glibc
 internal import QueueControl
@@ -148,7 +149,18 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
         request.dryRun = false
     }
     let answer = try client.perform(request)
+    if ["hold", "cancel"].contains(verb), let user = request.filter?.user { warnOfBroadcasts(of: user, client) }
     return try report(answer, arguments, QueueText.outcomes(answer))
+}
+
+private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
+    // An SMTP user has no broadcasts, and neither have older nodes.
+    let all = try? client.get("/api/v1/broadcasts?key=\(encoded(user))", as: BroadcastsAnswer.self)
+    let ids = all?.broadcasts.filter { $0.key == user && [.scheduled, .sending].contains($0.state) }.compactMap(\.id)
+    guard let ids, !ids.isEmpty else { return }
+    Output.error(
+        "warning: the broadcasts \(ids.prefix(5).joined(separator: ", ")) continue to queue mail; to stop all of "
+            + "the sender's mail: baton reputation hold --user \(printable(user.shellQuoted))", level: .warning)
 }
 
 extension AdminClient {

@@ -112,6 +112,9 @@ enum QueueText {
         ]
         let parts = answer.outcomes.sorted { $0.key < $1.key }.map { "\(grouped($0.value)) \(words[$0.key] ?? $0.key)" }
         var text = "\(answer.verb): \(parts.isEmpty ? "no message matches" : parts.joined(separator: " · "))\n"
+        if answer.verb == "restore", answer.outcomes["done"] != nil {
+            text += "mail that was held when it was cancelled is held again: baton queue release sends it\n"
+        }
         if answer.remaining > 0 { text += "\(grouped(answer.remaining)) more match: run the command again\n" }
         return text + silence(answer.silent)
     }

@@ -139,6 +139,24 @@ extension Node {
         }
     }
 
+    /// Discards the kept copy, so that it is never resent. Returns false unless the command selects only kept recipients.
+    mutating func cancelKept(
+        _ key: MessageKey, _ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> Bool {
+        let positions = queue[key].recipients.indices.filter {
+            command.recipients?.contains($0) == true && queue[key].recipients[$0].keptSince != nil
+        }
+        guard !positions.isEmpty, positions.count == command.recipients?.count else { return false }
+        guard mayChangeKeptMail(in: queue[key].journal) else {
+            effects.append(.commandAnswer(ticket, .tryAgain))
+            return true
+        }
+        appendToKept(
+            Record.discard, positions, of: key, by: command.by, reason: "cancelled",
+            Asker(ticket: ticket, answer: .done), now, &effects)
+        return true
+    }
+
     mutating func keptCommitted(
         _ key: MessageKey, _ record: Record, _ asker: Asker?, _ now: Now, _ effects: inout [NodeEffect]
     ) {

@@ -16,6 +16,7 @@ extension Node {
             return
         }
         guard command.verb != .resend else { return resend(key, ticket, command, now, &effects) }
+        if command.verb == .cancel, cancelKept(key, ticket, command, now, &effects) { return }
         // All recipients are finished. The message is kept, or its last outcome is waiting for its commit.
         guard queue[key].unfinished > 0 else {
             effects.append(.commandAnswer(ticket, queue[key].isSent ? .sent : .nothingToDo))

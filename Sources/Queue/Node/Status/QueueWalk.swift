@@ -24,6 +24,8 @@ package struct QueueFilter: Sendable {
     package var withoutScheduled = false
     /// Ignores finished recipients when matching a message.
     package var unfinishedOnly = false
+    /// Lets the state `unconfirmed` also match kept mail that its upstream has reported as deferred.
+    package var withAllKept = false
     package var ids: [ClosedRange<ULID>] = []
     /// Only messages with a higher id.
     package var after: ULID?
@@ -142,7 +144,9 @@ extension Node {
     }
 
     private func matches(_ position: Int, of message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
-        let isUnconfirmed = walk.filter.state == .unconfirmed && message.recipients[position].isUnconfirmed
+        let isUnconfirmed =
+            walk.filter.state == .unconfirmed
+            && message.recipients.read(position) { walk.filter.withAllKept ? $0.keptSince != nil : $0.isUnconfirmed }
         let state = isUnconfirmed ? .unconfirmed : state(of: position, in: message, at: now)
         if let wanted = walk.filter.state, state != wanted { return false }
         // Cancelled mail appears only on request.

@@ -78,6 +78,16 @@ extension CredentialService {
                 answer.text +=
                     "; queued messages now held: \(answer.held) (baton queue cancel \(selection), or release)"
             }
+            if hold, let scope = SenderScope(user: name) {
+                let kept = try await QueueService(services, reach: .cluster).cancelKept(of: scope, for: caller)
+                if kept.outcomes["done", default: 0] < kept.matched {
+                    answer.done = false
+                    answer.text +=
+                        "; sent mail may still be resent: baton queue cancel --state unconfirmed \(selection)"
+                } else if kept.matched > 0 {
+                    answer.text += "; sent messages that will not be resent: \(kept.matched)"
+                }
+            }
             answer.broadcasts = credential is SendingKey ? try await unfinishedBroadcasts(of: name) : []
             for id in answer.broadcasts where hold { _ = try await campaigns.pauseBroadcast(id, isPaused: true) }
         } catch {

@@ -41,11 +41,20 @@ extension AdminAPI {
         let scopes = holds.contains { $0.scope == asked } ? [asked] : holds.map(\.scope)
         var answer = ReputationAnswer(
             holds: holds.map { "mail \($0.words) is held by \($1.by)\($1.reason.isEmpty ? "" : ": ")\($1.reason)" })
-        if verb == .cancel, !isDryRun { try await campaigns(request).cancelBroadcasts(in: scopes) }
+        var isComplete = true
+        if verb == .cancel {
+            let ids = try await campaigns(request).cancelBroadcasts(in: scopes, isDryRun: isDryRun)
+            answer.holds += ids.map { "this includes the rest of the broadcast \($0)" }
+            for scope in scopes where !isDryRun {
+                let kept = try await QueueService(services, reach: .cluster).cancelKept(of: scope, for: caller(request))
+                if kept.outcomes["done", default: 0] < kept.matched { isComplete = false }
+            }
+        }
         // Remove the hold rules only after acting on their mail, so that `status` still shows the problem after a failure.
         // Cancelling also covers deferred mail, because a rule does not hold it until its next try.
-        let isComplete = try await act(
-            verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer)
+        isComplete =
+            try await act(
+                verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer) && isComplete
         guard isComplete, !isDryRun else {
             answer.text =
                 isDryRun ? "nothing was changed" : "some messages remain, and so does the hold; repeat the action"

@@ -3,18 +3,13 @@ package import NodeServices
 internal import Primitives
 
 extension CampaignService {
-    /// Cancels the started broadcasts that a sender's holds cover. Otherwise they would queue the rest of their lists.
-    package func cancelBroadcasts(in scopes: [SenderScope]) async throws(ServiceError) {
-        guard let key = scopes.first?.user else { return }
-        var ids: [String] = []
-        try await broadcastStore().forEach(before: "~", of: key, at: services.state.time()) { broadcast in
-            let id = broadcast.id.description
-            let isHeld = scopes.contains {
-                $0.broadcast == id || $0 == $0.sender && broadcast.progress.cursor.queued > 0
-            }
-            if isHeld, !broadcast.isFinished, !broadcast.isCancelled { ids.append(id) }
-            return true
-        }
-        for id in ids { _ = try await cancelBroadcast(id) }
+    /// Cancels the broadcasts that a sender's holds cover, and returns their ids. They would continue when the holds end.
+    package func cancelBroadcasts(in scopes: [SenderScope], isDryRun: Bool) async throws(ServiceError) -> [String] {
+        guard let key = scopes.first?.user else { return [] }
+        let ids = try await broadcastStore().unfinished(at: services.state.time())
+            .filter { $0.definition.list.key == key && !$0.isFinished && !$0.isCancelled }.map(\.id.description)
+            .filter { id in scopes.contains { $0.broadcast == id || $0 == $0.sender } }
+        for id in ids where !isDryRun { _ = try await cancelBroadcast(id) }
+        return ids
     }
 }

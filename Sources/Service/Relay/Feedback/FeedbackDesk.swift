@@ -67,6 +67,8 @@ package final class FeedbackDesk: Sendable {
     struct State: Sendable {
         var index = SentIndex()
         var heard = HeardEvents()
+        /// The events in `heard` that are still being stored, which may fail.
+        var unstored: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
         var nextPurge = Instant(nanoseconds: 0)
@@ -76,6 +78,16 @@ package final class FeedbackDesk: Sendable {
         var peers: PeerLine?
         var outlets: Outlets?
         var isStopped = false
+
+        func hasStored(_ record: FeedbackRecord) -> Bool { heard.knows(record) && !unstored.contains(EventKey(record)) }
+    }
+
+    struct EventKey: Hashable, Sendable {
+        private let message: MessageID
+        private let recipient: [UInt8]
+        private let kind: FeedbackKind
+
+        init(_ record: FeedbackRecord) { (message, recipient, kind) = (record.message, record.recipient, record.kind) }
     }
 
     struct Recipient: Hashable, Sendable {

@@ -151,7 +151,7 @@ extension FeedbackDesk {
             let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0) }
             return PeerFeedback.Match(
                 knowledge: found.sent.map { $0.isOwn ? .own : .copy } ?? .none,
-                isHeard: record.map { record in state.withLock { $0.heard.knows(record) } } ?? false,
+                isHeard: record.map { record in state.withLock { $0.hasStored(record) } } ?? false,
                 isInFlight: found.isInFlight)
         }
     }

@@ -57,6 +57,7 @@ extension FeedbackDesk {
             return taken
         }
         let reserved = await reserve(await identify(events, batch, &taken), &taken)
+        defer { state.withLock { $0.unstored.subtract(reserved.map { EventKey($0.record) }) } }
         var reports: [MatchedReport] = []
         func postpone(_ reports: [MatchedReport], _ reason: String) {
             state.withLock { state in for report in reports { state.heard.remove(report.record) } }
@@ -108,7 +109,7 @@ extension FeedbackDesk {
                 continue
             }
             var record = batch.record(event, of: message)
-            guard !state.withLock({ $0.heard.knows(record) }) else {
+            guard !state.withLock({ $0.hasStored(record) }) else {
                 taken.known += 1
                 continue
             }
@@ -156,18 +157,29 @@ extension FeedbackDesk {
         let notes = await noteLookups.run(reports.map(\.subject)) { [self] subjects in
             await lookUp { history throws(DatabaseError) in try history.notes(on: subjects) }
         }
-        var new: [MatchedReport] = []
-        for var report in reports {
+        // A duplicate is acknowledged only once the first request has stored the event, so wait briefly for that.
+        let keys = reports.map { EventKey($0.record) }
+        for _ in 0..<100 {
+            if state.withLock({ $0.unstored.isDisjoint(with: keys) }) { break }
+            guard (try? await Task.sleep(for: .milliseconds(20))) != nil else { break }
+        }
+        var (new, reserved) = ([MatchedReport](), Set<EventKey>())
+        for (var report, key) in zip(reports, keys) {
             report.notes = notes?[report.subject] ?? []
             let record = report.record
             let isNoted = report.notes.contains {
                 $0.kind.rawValue == record.kind.rawValue && $0.upstream == record.upstream
             }
-            let isNew = state.withLock { state in
+            state.withLock { state in
+                if state.unstored.contains(key), !reserved.contains(key) {
+                    return taken.tryAgain = "an earlier request with the same event is still in progress"
+                }
                 defer { state.heard.add(record) }
-                return !isNoted && !state.heard.knows(record)
+                guard !isNoted, !state.heard.knows(record) else { return taken.known += 1 }
+                state.unstored.insert(key)
+                reserved.insert(key)
+                new.append(report)
             }
-            if isNew { new.append(report) } else { taken.known += 1 }
         }
         return new
     }

@@ -120,10 +120,14 @@ extension NodeServices {
     fileprivate func sendFeedbackToAll(
         _ body: [UInt8]
     ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
-        let all = await askPeers(feedbackRequest(body), timeout: PeerTimeout.listing)
+        // A node with an empty disk meets the others only after its start. Until then it must not call a report unmatched.
+        let (membership, isStarting) = (await state.membership(), relay.keys.isCatchingUp)
+        let known = 1 + membership.others.count + membership.forgotten.count
+        let unmet = isStarting || known < relay.presentConfiguration.cluster.replicas ? ["unknown nodes"] : []
+        let all = await askPeers(feedbackRequest(body), membership.others, PeerTimeout.listing)
         let good = all.answers.filter { $0.response.status == 200 }
         let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)
-        return (good.map { ($0.node, $0.response.body) }, (all.silent + bad).sorted())
+        return (good.map { ($0.node, $0.response.body) }, (all.silent + bad + unmet).sorted())
     }
 
     fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {

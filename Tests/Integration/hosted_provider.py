@@ -52,7 +52,11 @@ class Provider(Upstream):
         return sorted(recipient for mail in self.mail for recipient in mail.recipients)
 
     def report(self, node, recipient, kind, reply="250 2.0.0 Ok"):
-        """Posts an event until the node acknowledges it. Only the plain form has other kinds than "bounced"."""
+        """Posts an event until the node acknowledges it."""
+        return until(self.request(node, recipient, kind, reply), f"the report on {recipient} is acknowledged")
+
+    def request(self, node, recipient, kind, reply):
+        """A function that posts the event, and returns None for 503. Only the plain form has all kinds."""
         remote_id, message = until(lambda: self.accepted.get(recipient), f"{self.name} gets mail for {recipient}")
         body = json.dumps(self.event(recipient, kind, reply, remote_id, message)).encode()
         headers = {"Authorization": f"Bearer {SECRET}", "Content-Type": "application/json"}
@@ -71,7 +75,7 @@ class Provider(Upstream):
                     raise
                 return None
 
-        return until(post, f"the report on {recipient} is acknowledged")
+        return post
 
     def sign(self, data):
         return base64.b64encode(openssl("dgst", "-sha256", "-sign", self.key, data=data)).decode()

@@ -3,6 +3,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import time
 from pathlib import Path
@@ -10,7 +11,8 @@ from pathlib import Path
 import postfix
 from event_support import Service
 from hosted_provider import FORMS, Provider
-from stage import BATON, Skipped, Stage, check, free_port, main, until
+from machines import paused
+from stage import BATON, Skipped, Stage, can_connect, check, free_port, main, until
 from support import Upstream, command, equal, submit, write_file
 
 BLOCK = "550 5.7.1 Messages from [192.0.2.1] weren't sent, since part of their network is on our block list (S3140)"
@@ -100,6 +102,22 @@ def finished_mail():
         for node in nodes:
             answer = first.report(node, f"{node.name}@example.net", "bounced", "550 5.1.1 User unknown")
             equal(answer["new"], 1, f"new reports on {node.name}")
+
+
+def new_node():
+    """a node with an empty disk defers a report until it has met the node that sent the message"""
+    with Stage() as stage:
+        (a, b, c), first, second = start(stage, 3)
+        send(a, "ann@hotmail.com")
+        await_kept(a, 1)
+        c.kill()
+        shutil.rmtree(c.data)
+        with paused(a, b):
+            c.launch()
+            until(lambda: can_connect(int(c.configuration["feedback"]["listen"].split(":")[1])), "it listens")
+            equal(first.request(c, "ann@hotmail.com", "bounced", BLOCK)(), None, "the response without peers")
+        equal(first.report(c, "ann@hotmail.com", "bounced", BLOCK)["new"], 1, "new reports")
+        until(second.recipients, "the message is resent")
 
 
 def cancellation():
@@ -285,5 +303,5 @@ def by_mail():
 
 
 if __name__ == "__main__":
-    main(formats, takeover, finished_mail, cancellation, final_results, rules, limits, silence, late_confirmation,
-         by_mail)
+    main(formats, takeover, finished_mail, new_node, cancellation, final_results, rules, limits, silence,
+         late_confirmation, by_mail)

@@ -5,6 +5,13 @@ import Testing
 
 @Suite("what an upstream answers after its owner lost the journal")
 struct LateOutcomeTests {
+    @Test("a node that missed an epoch, but heard its release, waits for that owner's outcome")
+    func missedEpoch() {
+        let simulation = Simulation(Plan(seed: 1866, nodes: 3))
+        simulation.run()
+        #expect(simulation.violation == nil)
+    }
+
     /// Found by seed 115620 of three nodes: it stayed held, and a person who released it sent it again.
     @Test("an owner that lost its lease and won it back uses what it learns of its own dot of before")
     func ownOutcome() throws {

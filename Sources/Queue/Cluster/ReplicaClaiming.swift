@@ -283,8 +283,8 @@ extension Replica {
     /// How the epoch of the copy's last frame ended. The release of any other epoch is ignored: it came from a claimant
     /// that wrote nothing.
     private var predecessor: Predecessor {
-        guard let lastRelease, lastRelease.epoch == copy.lastEpoch else { return .gone }
-        return .released(lastRelease.owner)
+        let release = [lastRelease, unpromisedRelease].compactMap(\.self).first { $0.epoch == copy.lastEpoch }
+        return release.map { .released($0.owner) } ?? .gone
     }
 
     // MARK: Failure

@@ -108,8 +108,9 @@ extension Replica {
 
     // MARK: Ending a promise early
 
-    /// Handles `Release`, which is honoured only from the promised owner of that epoch.
+    /// Handles `Release`, which ends a promise only if it comes from the promised owner of that epoch.
     mutating func released(_ epoch: UInt64, by sender: ReplicaID, _ turn: inout ClusterTurn) {
+        if epoch > promise?.epoch ?? 0 { unpromisedRelease = (epoch, sender) }
         guard let promise, promise.epoch == epoch, promise.owner != me else { return }
         guard promise.owner == sender || turn.settings.has(.releaseAnySender) else { return }
         lastRelease = (epoch, sender)
@@ -120,6 +121,7 @@ extension Replica {
     /// the refused test connection began; nil if a `Hello` from its restarted process proved the death.
     mutating func died(_ node: ReplicaID, incarnation: UInt64, epoch: UInt64?, _ turn: inout ClusterTurn) {
         if lastRelease?.owner == node { lastRelease = nil }
+        if unpromisedRelease?.owner == node { unpromisedRelease = nil }
         guard let promise, promise.owner == node, node != me, ownerIncarnation <= incarnation else { return }
         guard epoch == nil || epoch == promise.epoch || turn.settings.has(.knockUntied) else { return }
         endPromise(turn)

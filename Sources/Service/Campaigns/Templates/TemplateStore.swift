@@ -23,6 +23,9 @@ package struct TemplateStore: Sendable {
     /// The contents that were used lately, by their store key. A version's content never changes.
     private static let cache = Mutex<[String: TemplateContent]>([:])
     private static let maximumCached = 32
+    /// The decoded versions, by their store key. Saving a template reads all of its owner's.
+    private static let decodedVersions = Mutex<[String: TemplateVersion]>([:])
+    private static let maximumDecoded = 4096
 
     let store: Store
 
@@ -140,10 +143,17 @@ package struct TemplateStore: Sendable {
     private func entries(prefix: String, limit: Int = .max) async throws(ServiceError) -> [Entry] {
         try await store.entries(in: TemplateStore.versions, prefix: prefix, limit: limit).map {
             entry throws(ServiceError) in
+            if let known = TemplateStore.decodedVersions.withLock({ $0[entry.key] }) {
+                return Entry(key: entry.key, version: known)
+            }
             let version: TemplateVersion = try entry.decoded()
             // Validate the size, because a restored backup can contain arbitrary numbers.
             guard UInt32(exactly: version.bytes) != nil else {
                 throw ServiceError("the stored size of the template \(version.name) is out of range", .failed)
+            }
+            TemplateStore.decodedVersions.withLock { cache in
+                if cache.count >= TemplateStore.maximumDecoded { cache.removeAll() }
+                cache[entry.key] = version
             }
             return Entry(key: entry.key, version: version)
         }

@@ -77,8 +77,8 @@ def doubts():
             ("Tags", "", "vip do-not-email", ["--column", "Tags=opt-out-reason"]),
             ("Global status", "subscribed", "unconfirmed", ["--column", "Global status=status"]),
             ("Opt-out source", "", "Contact", ["--column", "Opt-out source=opt-out-reason"]),
-            ("Bulk Email", "Allow", "Do Not Allow", [
-                "--column", "Bulk Email=status", "--value", "Allow=subscribed", "--value", "Do Not Allow=unsubscribed"]),
+            ("Bulk Email", "Allow", "Do Not Allow", ["--column", "Bulk Email=status", "--value", "Allow=subscribed",
+                                                     "--value", "Do Not Allow=unsubscribed"]),
             ("Promotions", "", "declined", ["--column", "Promotions=opt-out-reason"]),
             ("DNC", "", "manual", ["--column", "DNC=opt-out-reason"]),
             ("Status", "1", "2", ["--value", "1=subscribed", "--value", "2=unsubscribed"]),

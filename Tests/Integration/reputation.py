@@ -135,7 +135,7 @@ def broadcast():
         equal(until(lambda: holds(service.node), "a hold", 120), [{"user": "shop", "broadcast": identifier}], "holds")
         service.send("Receipt")
         upstream.find(b"Receipt")
-        check("the end of a hold" in service.run("broadcast", "show", identifier), "the broadcast does not show the hold")
+        check("the end of a hold" in service.run("broadcast", "show", identifier), "the hold is not shown")
         service.run("reputation", "cancel", "--user", "shop", "--yes")
         broadcasts.await_broadcast(service, identifier, lambda found: found["state"] == "cancelled", "it is cancelled")
         check(len(upstream.rejected) <= 300, f"{len(upstream.rejected)} bounces")

@@ -97,7 +97,7 @@ extension Words {
         解約 解除 停止 削除 注销 탈퇴 해지
         """
     static let endings: Words = "stop stopped left leave leaving quit banned blocked cleaned objected"
-    /// Do not contact, disturb, email or mail.
+    /// Abbreviations of "do not contact", "do not disturb", "do not email" and "do not mail".
     static let doNotContact: Words = "dnc dnd dne dnm"
     /// Heading stems of date columns that do not record opt-outs.
     static let ordinaryDates: Words = """

@@ -114,7 +114,7 @@ struct ImportColumn {
     }
 
     private static func requireCertainty(_ columns: [ImportColumn], line: Int) throws(Malformed) {
-        // Baton's own export has origins, and its opt-outs include those who never subscribed.
+        // A file with origins is Baton's own export. It marks contacts who never subscribed, as a status column does.
         let known = columns.compactMap { $0.field == .origin ? .status : $0.rule?.kind }
         let suspects = columns.filter { $0.isOpen && $0.survey.mayExpressConsent(beside: known) }
         guard let first = suspects.first else { return }
@@ -153,7 +153,8 @@ struct ImportColumn {
         {
             text = inner
         }
-        // Spreadsheets mark text with an apostrophe. RFC 5321 allows one at the start, but mailbox providers do not.
+        // Spreadsheets put an apostrophe before a cell to mark it as text. An address may legally begin with one, but rarely
+        // does.
         return (text.removing(prefix: "mailto:") ?? text).trimmingScalars { $0 == "'" }
     }
 

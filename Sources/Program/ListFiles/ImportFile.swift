@@ -42,7 +42,8 @@ package struct ImportFile {
 
     let table: SeparatedTable
     private(set) var columns: [ImportColumn]
-    /// The first title that suggests opt-outs: above the table, in the address heading, or between the rows.
+    /// The first line with a text such as "Unsubscribed contacts": a title above the table, the heading of the address column,
+    /// or a section title between the rows.
     private var optOutTitle: SeparatedTable.Row?
 
     package init(_ bytes: [UInt8], of content: Content, _ options: ImportOptions = ImportOptions()) throws {

@@ -97,7 +97,7 @@ package struct ClusterNode: Sendable {
 
     package mutating func adapt(to disks: DiskConditions) { settings.disks = disks }
 
-    /// The incarnation in the peer's latest `Hello`; nil if it has not connected yet.
+    /// The number that identifies the peer's current process, which increases with each restart; nil until it has connected.
     package func incarnation(of peer: ReplicaID) -> UInt64? { incarnations[peer] }
 
     /// Whether the peer was last seen with a lower incarnation, which means that it has restarted.

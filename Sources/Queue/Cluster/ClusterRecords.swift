@@ -118,7 +118,7 @@ package struct ClusterRecords: Sendable {
     /// increase it.
     package func changes(ofKind kind: String) -> UInt64 { current.kinds[kind].map { $0.changes + clockSteps } ?? 0 }
 
-    /// Makes readers read the records again, because some that seemed expired may be in force after all.
+    /// Invalidates caches of the records, because records that had expired by the wrong clock may be in force again.
     package mutating func noteClockStep() { clockSteps += 1 }
 
     /// Whether any record of this kind exists, including removed and expired ones.

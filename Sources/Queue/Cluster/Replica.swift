@@ -71,7 +71,8 @@ package struct Replica: Sendable {
     var highestSeen: UInt64 = 0
     /// The last release that this process received. It is cleared when the releasing owner is proved dead.
     var lastRelease: (epoch: UInt64, owner: ReplicaID)?
-    /// The release of an epoch that this node missed. If it claims the next one, it must wait for late outcomes too.
+    /// A `Release` of an epoch that this node never promised, because it was down. If this node takes the journal over, it must
+    /// still wait for the former owner's late outcomes.
     var unpromisedRelease: (epoch: UInt64, owner: ReplicaID)?
     /// The replica that should claim first when this epoch is released.
     var nominee: (epoch: UInt64, successor: ReplicaID)?

@@ -28,7 +28,8 @@ extension ConfigurationText {
     /// This node's file with the shared settings of another file.
     package func adoptingSharedSettings(of other: Self) throws(ConfigurationProblem) -> Self {
         var result = self
-        // A service on all addresses is switched on everywhere, so a node's whole file also switches it off everywhere.
+        // A service that listens on a wildcard address is copied to all nodes, so remove it too if the applied file lacks it. A
+        // file without a node name has only shared settings, and removes no service.
         if other.nodeName != nil {
             result.children.removeAll {
                 $0.key != "cluster" && $0["listen"]?.isWildcard == true && other[$0.key] == nil

@@ -40,7 +40,8 @@ struct BroadcastRun {
         }
         missingSince = nil
         if !hasAnnouncedStart, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
-            // A retry cancels a broadcast that has not started. Both write and then read, so one sees the other's write.
+            // A retried request cancels a broadcast that lacks the flag `started`. It and this owner each write their flag and
+            // then catch up, so at least one sees the other's flag.
             if try await store.setStarted(broadcast.id) == .done {
                 hasAnnouncedStart = await host.relay.catchUpStore()
             }

@@ -57,7 +57,8 @@ extension CampaignService {
         return answer
     }
 
-    /// Cancels the list's broadcasts whose node died while starting them, which would block their retry. Call it with the claim.
+    /// Cancels the list's broadcasts whose node died while starting them, so that a retry is not rejected as a duplicate. The
+    /// caller must hold the claim on the list.
     private func cancelUnstarted(to list: ListID, _ store: BroadcastStore) async throws(ServiceError) {
         guard await services.state.status().versions.mayWrite(3) else { return }
         for broadcast in try await store.unfinished(at: services.state.time())
@@ -71,7 +72,7 @@ extension CampaignService {
         }
     }
 
-    /// Waits briefly for the owner's final count if a cancelled broadcast has started after all.
+    /// Whether a cancelled broadcast has queued no mail. If it has started, waits up to 5 s for its final count.
     private func hasQueuedNothing(_ id: JournalID, _ store: BroadcastStore) async throws(ServiceError) -> Bool {
         for _ in 0..<50 {
             guard let found = try await store.find(id, at: services.state.time()), found.isStarted else { return true }
@@ -101,7 +102,8 @@ extension CampaignService {
             outcome = await host.relay.produce(.open(broadcast.id, CursorRecord(BroadcastCursor().encoded)))
         }
         guard outcome != .done else {
-            // Before the claim is released, so that the next holder does not cancel it. The owner repeats a failed write.
+            // Set the flag while holding the claim, so that the next request does not cancel the broadcast as abandoned. If
+            // this write fails, the journal's owner sets the flag.
             _ = try? await store.setStarted(broadcast.id)
             return host.wake()
         }
@@ -267,7 +269,8 @@ extension CampaignService {
                 || !isTimeAgreed && others.count < 200
         }
         let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? (isTimeAgreed ? now : nil)
-        // Ignore what `cancelUnstarted` cancels, so that a dry run gives the result of the real one.
+        // A real request first cancels broadcasts that never started. A dry run cannot, so it must not count them as
+        // duplicates.
         let mayBeAbandoned = await services.state.status().versions.mayWrite(3)
         var warnings: [String] = []
         for other in others where other.definition.list == new.list && (other.isStarted || id != nil || !mayBeAbandoned)

@@ -23,7 +23,7 @@ package struct TemplateStore: Sendable {
     /// The contents that were used lately, by their store key. A version's content never changes.
     private static let cache = Mutex<[String: TemplateContent]>([:])
     private static let maximumCached = 32
-    /// The decoded versions, by their store key. Saving a template reads all of its owner's.
+    /// Caches decoded versions by store key, because saving a template reads all templates of the same API key.
     private static let decodedVersions = Mutex<[String: TemplateVersion]>([:])
     private static let maximumDecoded = 4096
 

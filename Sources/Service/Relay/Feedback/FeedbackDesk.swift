@@ -67,7 +67,7 @@ package final class FeedbackDesk: Sendable {
     struct State: Sendable {
         var index = SentIndex()
         var heard = HeardEvents()
-        /// The events in `heard` that are still being stored, which may fail.
+        /// The events that are in `heard` but not on disk yet. The write may fail, so their duplicates are not acknowledged.
         var unstored: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]

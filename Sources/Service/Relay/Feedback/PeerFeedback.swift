@@ -77,7 +77,7 @@ struct WireEvent: Codable {
     /// For `settle` only: the recipient's index in the message `sentID`. `sentAt` is the time of the upstream's `250`.
     var index: UInt32?
     var sentAt: Int64?
-    /// For `settle` only. Without it, the owner could not tell a finished message from one that it never had.
+    /// For `settle` only: the message's journal. Its owner needs this to tell a finished message from an unknown one.
     var journal: String?
 
     init(_ event: ReportedEvent) {

@@ -64,7 +64,7 @@ package final class ClusterCredentials {
             apply(Set(changed.keys))
         }
         guard let deadline = catchUpDeadline else { return }
-        // The wait begins with the first live peer, unless the node can accept mail alone.
+        // Start the timeout only once a peer is reachable, unless this node can accept mail without peers.
         if !host.peerNames.isEmpty, host.livePeers.isEmpty, host.admission() != nil {
             catchUpDeadline = Clock.instant() + ClusterCredentials.catchUpTimeout
         } else if hasCaughtUp || Clock.instant() >= deadline {

@@ -120,7 +120,8 @@ extension NodeServices {
     fileprivate func sendFeedbackToAll(
         _ body: [UInt8]
     ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
-        // A node with an empty disk meets the others only after its start. Until then it must not call a report unmatched.
+        // A new node knows no peers until they connect. Count the unknown ones as not responding, so that the provider gets 503
+        // and repeats a report that one of them could match.
         let (membership, isStarting) = (await state.membership(), relay.keys.isCatchingUp)
         let known = 1 + membership.others.count + membership.forgotten.count
         let unmet = isStarting || known < relay.presentConfiguration.cluster.replicas ? ["unknown nodes"] : []

@@ -191,6 +191,35 @@ struct ReplicationTests {
         #expect(replication.caughtUp.isEmpty)
     }
 
+    @Test("a write takes four messages for each peer, and a peer passes it on at its next tick")
+    func messagesPerWrite() throws {
+        var simulation = try Simulation(seed: 1)
+        func deliverAll() throws -> Int {
+            var count = 0
+            while !simulation.network.isEmpty {
+                try simulation.deliver(0)
+                count += 1
+            }
+            return count
+        }
+        func write(_ key: String) throws {
+            try simulation.run("a") {
+                try $0.commit([StoreEntry(collection: "x", key: key, value: [1])], .write, at: $1)
+            }
+        }
+        _ = try deliverAll()
+        try write("first")
+        #expect(try deliverAll() == 8)
+        try write("second")
+        simulation.network.removeAll { $0.to == "c" }
+        _ = try deliverAll()
+        simulation.down = ["a"]
+        #expect(try simulation.contents(of: "c").count == 1)
+        try simulation.tick("b")
+        _ = try deliverAll()
+        #expect(try simulation.contents(of: "c").count == 2)
+    }
+
     @Test("a node that was away for years does not bring a removed entry back")
     func longAbsence() throws {
         var simulation = try Simulation(seed: 1)

@@ -25,6 +25,8 @@ struct Replication: Sendable {
 
     private struct Peer {
         var head: LogMark?
+        /// The head of this node's log that was last sent to the peer.
+        var announced: LogMark?
         /// The latest head of the peer's log that this node has fully reached. Only this is acknowledged: a cursor short of the
         /// head may have skipped an entry that was replaced by a later one, which is not fetched yet.
         var held = LogMark()
@@ -65,14 +67,13 @@ struct Replication: Sendable {
     mutating func tick(peers names: Set<String>) -> [Action] {
         peers = peers.filter { names.contains($0.key) }
         for name in names where peers[name] == nil { peers[name] = Peer() }
-        return announcements
+        return peers.keys.sorted().map { announce(log.head, to: $0) }
     }
 
-    /// Adopts the log's state after a local transaction, and announces it if the log has grown.
+    /// Adopts the log's state after a local transaction, and announces its head to the peers that have not been sent it.
     mutating func committed(_ new: LogState) -> [Action] {
-        let isUnchanged = new.head == log.head
         log = new
-        return isUnchanged ? [] : announcements
+        return peers.filter { $0.value.announced != new.head }.keys.sorted().map { announce(new.head, to: $0) }
     }
 
     mutating func received(_ message: StoreMessage, from name: String, at now: Instant) -> [Action] {
@@ -82,6 +83,7 @@ struct Replication: Sendable {
             peers[name]?.acknowledged = max(peer.acknowledged, log.position(of: held))
             return follow(name, to: head, at: now)
         case .fetch(let after, let requester):
+            peers[name]?.announced = log.head
             let page = StorePage(
                 after: after, requester: requester, sender: session, through: log.head.position, head: log.head,
                 entries: [])
@@ -97,13 +99,13 @@ struct Replication: Sendable {
     }
 
     mutating func applied(_ page: StorePage, from name: String, _ new: LogState, at now: Instant) -> [Action] {
-        let isUnchanged = new.head == log.head
         log = new
         peers[name]?.requestedAt = nil
         if page.end == page.head { peers[name]?.held = page.head }
         peers[name]?.passBarriers()
         let request = follow(name, to: page.head, at: now)
-        return request + (isUnchanged ? [announcement(to: name)] : announcements)
+        // The other peers normally get these entries from their writer, so the new head waits for the next tick or commit.
+        return request + [announce(peers[name]?.announced ?? log.head, to: name)]
     }
 
     /// Whether a majority of the known nodes has durably applied this node's log up to this position.
@@ -146,10 +148,9 @@ struct Replication: Sendable {
 
     private func cursor(_ name: String) -> LogMark { log.cursors[name] ?? LogMark() }
 
-    private var announcements: [Action] { peers.keys.sorted().map(announcement) }
-
-    private func announcement(to name: String) -> Action {
-        .send(.status(head: log.head, held: peers[name]?.held ?? LogMark()), to: name)
+    private mutating func announce(_ head: LogMark, to name: String) -> Action {
+        peers[name]?.announced = head
+        return .send(.status(head: head, held: peers[name]?.held ?? LogMark()), to: name)
     }
 
     /// Requests the next page, unless the peer's log has been read to its end or a request is in flight.

@@ -100,7 +100,9 @@ package final class Store: @unchecked Sendable {
     package func read<Value: Sendable>(
         _ body: @escaping @Sendable (StoreFile) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {
-        await thread.run { [self] in attempt { replica throws(DatabaseError) in try body(replica.file) } }
+        await thread.run { [self] in
+            attempt(publishing: replica == nil) { replica throws(DatabaseError) in try body(replica.file) }
+        }
     }
 
     /// Reads one consistent state of the store. Snapshots run one after another, on a second thread.
@@ -165,7 +167,9 @@ package final class Store: @unchecked Sendable {
 
     /// Returns whether a majority of the nodes stored all earlier changes of this node in time.
     package func confirm(within timeout: Duration) async -> Bool {
-        let result = await wait(within: timeout, writing: false) { replica, _ in .held(position: replica.file.head) }
+        let result = await wait(within: timeout, writing: false) { replica, now throws(DatabaseError) in
+            .held(position: try replica.announce(at: now))
+        }
         // The failure is logged, and published in `status`.
         return (try? result.get()) == true
     }
@@ -285,12 +289,12 @@ package final class Store: @unchecked Sendable {
     /// failure.
     @discardableResult
     private func attempt<Value>(
-        writing: Bool = false, _ work: (inout StoreReplica) throws(DatabaseError) -> Value
+        writing: Bool = false, publishing: Bool = true, _ work: (inout StoreReplica) throws(DatabaseError) -> Value
     ) -> Result<Value, DatabaseError> {
         let result = Result { () throws(DatabaseError) -> Value in
             var current = if let opened = replica.take() { opened } else { try open() }
             defer {
-                publish(&current)
+                if publishing { publish(&current) }
                 replica = current
             }
             return try work(&current)

@@ -209,8 +209,9 @@ package final class StoreFile {
         var changed: [StoreEntry] = []
         var new = log
         var source: Int64 = 0
-        var counts = try counts(at: now)
+        var counts: [String: Int] = [:]
         try database.transaction { () throws(DatabaseError) in
+            counts = try self.counts(at: now)
             if case .peer(let name, let sender, let cursor) = origin { (source, new.cursors[name]) = (sender, cursor) }
             for var entry in entries {
                 let old = try self.entry(entry.key, in: entry.collection)

@@ -31,6 +31,11 @@ struct StoreReplica {
         -> Int64
     {
         changed += try file.commit(entries, origin, session: replication.session, at: now.wall)
+        return try announce(at: now)
+    }
+
+    /// Tells the peers about all changes so far, and returns the log position to pass to `Replication.isHeldByMajority`.
+    mutating func announce(at now: Now) throws(DatabaseError) -> Int64 {
         try perform(replication.committed(file.log), now)
         return file.log.head.position
     }

@@ -55,6 +55,8 @@ struct WebhookRound: Sendable {
         let event: MailEvent
     }
 
+    static let maximumBatches = 500
+    static let maximumEvents = 4000
     private static let concurrency = 8
     /// The maximum size of a request body in bytes, modelled on SendGrid.
     private static let maximumBody = 700_000
@@ -67,7 +69,8 @@ struct WebhookRound: Sendable {
     private var requests: [[Item]] = []
     /// For each limit on events per request, the request that is being filled: its index in `requests` and its size.
     private var open: [Int: (index: Int, bytes: Int)] = [:]
-    private var count = 0
+    /// Whether the round has reached one of its limits, so that more events may be due.
+    var isFull = false
     private(set) var delivered = 0
     private(set) var dropped = 0
     private(set) var error: String?
@@ -77,8 +80,6 @@ struct WebhookRound: Sendable {
     init(_ webhook: Webhook, _ state: WebhookState) { (self.webhook, previous) = (webhook, state) }
 
     var isEmpty: Bool { batches.isEmpty }
-
-    var isFull: Bool { count >= 4000 }
 
     mutating func drop(_ key: String, _ pending: PendingEvents) {
         batches.append((key, nil, [], []))
@@ -110,7 +111,6 @@ struct WebhookRound: Sendable {
             if request.index == requests.count { requests.append([]) }
             requests[request.index].append(Item(batch: batches.count, position: position, event: events[position]))
             open[limit] = (request.index, request.bytes + size)
-            count += 1
         }
         batches.append((key, pending, skipped, []))
     }

@@ -24,10 +24,15 @@ package final class WebhookSender: Sendable {
         }
     }
 
+    /// The shortest time between rounds that are not full. Each round costs a synced transaction on every node.
+    private static let interval = Duration.milliseconds(250)
+
     private let webhook: Webhook
     private let log: EventLog
     private let environment: Environment
     private let sleeper = Sleeper("webhook")
+    /// Waits out `interval`, which `wake` must not shorten.
+    private let pacer = Sleeper("webhook-pace")
 
     package init(_ webhook: Webhook, _ log: EventLog, _ environment: Environment) {
         (self.webhook, self.log, self.environment) = (webhook, log, environment)
@@ -42,6 +47,7 @@ package final class WebhookSender: Sendable {
         defer { client?.stop() }
         var (failures, pausedUntil) = (0, Clock.instant())
         while !Task.isCancelled {
+            let earliest = Clock.instant() + WebhookSender.interval
             do throws(DatabaseError) {
                 if Clock.instant() >= pausedUntil, var round = try await nextRound() {
                     let sender = client ?? WebhookClient(webhook)
@@ -52,6 +58,7 @@ package final class WebhookSender: Sendable {
                     let pause = max(round.retryAfter, failures == 0 ? .zero : .seconds(1 << min(failures - 1, 5)))
                     pausedUntil = Clock.instant() + pause
                     try await store(round, passingTurn: failures > 0 && failures % 6 == 0 && round.retryAfter == .zero)
+                    if !round.isFull { await pacer.sleep(seconds: (earliest - Clock.instant()).inSeconds) }
                     continue
                 }
             } catch {
@@ -59,6 +66,7 @@ package final class WebhookSender: Sendable {
                 pausedUntil = Clock.instant() + .seconds(30)
             }
             await sleeper.sleep(seconds: 1)
+            await pacer.sleep(seconds: (earliest - Clock.instant()).inSeconds)
         }
     }
 
@@ -72,29 +80,38 @@ package final class WebhookSender: Sendable {
         let entries = try await log.store.read { [webhook] file throws(DatabaseError) in
             try file.entries(
                 in: webhook.backlog, after: .init(after: WallTime(milliseconds: 0)),
-                expiringBefore: now + EventLog.never + .milliseconds(1), limit: 500
+                expiringBefore: now + EventLog.never + .milliseconds(1), limit: WebhookRound.maximumBatches
             ).entries
         }.get()
         var round = WebhookRound(webhook, state)
         let beginning = try await log.beginning()
         let agreed = Clock.agreedWall(grace: WallTime.gracePeriod) ?? .epoch
-        for entry in entries where !round.isFull {
+        var (batches, stored) = ([(key: String, pending: PendingEvents, count: Int)](), [MailEvent]())
+        for entry in entries where stored.count < WebhookRound.maximumEvents {
             let (pending, key) = (try entry.pending(), entry.key.split(atFirst: "/")?.before ?? entry.key)
             guard agreed - pending.created < PendingEvents.lifetime else {
                 round.drop(entry.key, pending)
                 continue
             }
-            guard let stored = try await log.events(in: key) else {
+            guard let events = try await log.events(in: key) else {
                 // A missing batch older than the log has expired. A newer one is still being replicated from another node.
                 if BatchKey.time(of: key) <= beginning ?? now { round.drop(entry.key, pending) }
                 continue
             }
-            let events = try await log.prepared(stored)
+            batches.append((entry.key, pending, events.count))
+            stored += events
+        }
+        round.isFull = stored.count >= WebhookRound.maximumEvents || entries.count == WebhookRound.maximumBatches
+        // Prepared together, because many batches take their message details from the same earlier batch.
+        var prepared = try await log.prepared(stored)[...]
+        for (key, pending, count) in batches {
+            let events = Array(prepared.prefix(count))
+            prepared = prepared.dropFirst(count)
             // Wait briefly for missing message details, because a click can be stored just before its message's acceptance.
             if now - pending.created < .seconds(3), events.contains(where: { $0.message.flags.contains(.partial) }) {
                 continue
             }
-            round.add(entry.key, pending, events, without: log.quarantine, at: now)
+            round.add(key, pending, events, without: log.quarantine, at: now)
         }
         return round.isEmpty ? nil : round
     }

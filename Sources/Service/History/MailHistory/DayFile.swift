@@ -52,13 +52,10 @@ final class DayFile {
     /// The rows that are not written yet.
     private var changed: [(key: Int64, entry: Entry)] = []
 
-    static func name(of day: Int) -> String {
-        let time = WallTime(milliseconds: Int64(day) * RowKey.day)
-        return "mail-\(time.rfc3339.prefix(10)).db"
-    }
+    static func name(of day: Int) -> String { "mail-\(MailHistory.date(of: day)).db" }
 
     /// The file that keeps a day's sums once its messages have expired.
-    static func sumsName(of day: Int) -> String { name(of: day).replacing("mail-", with: "sums-") }
+    static func sumsName(of day: Int) -> String { "sums-\(MailHistory.date(of: day)).db" }
 
     init(_ path: String, day: Int, _ classifier: RowClassifier) throws(DatabaseError) {
         self.day = day

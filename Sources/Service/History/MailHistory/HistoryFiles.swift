@@ -130,6 +130,14 @@ extension MailHistory {
         try fileLock.withLock { _ throws(DatabaseError) -> Value? in try open(day, .read, work) }
     }
 
+    /// Runs `work`, which may replace or delete files, while no query has a file open.
+    func changeFiles(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
+        try fileLock.withLock { _ throws(DatabaseError) in
+            noteReader.close()
+            try work()
+        }
+    }
+
     /// Like `read`, but without the lock. Only the writer's thread may call it.
     func open<Value>(
         _ day: Int, _ mode: Database.Mode, _ work: (HistoryFile, Database) throws(DatabaseError) -> Value
@@ -173,7 +181,7 @@ extension MailHistory {
         let result = Result { () throws(DatabaseError) in
             try unlessDamaged(file) { () throws(DatabaseError) -> Bool? in
                 try MailHistory.copy(file, to: part, keeping: rows)
-                try fileLock.withLock { _ throws(DatabaseError) in try replace(file, by: part, as: target) }
+                try changeFiles { () throws(DatabaseError) in try replace(file, by: part, as: target) }
                 return true
             }
         }
@@ -236,7 +244,7 @@ extension MailHistory {
         for file in try files() where !file.hasMessages {
             let expired = HistoryFile(day: file.day, hasMessages: true, in: directory)
             guard expired.exists else { continue }
-            try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(expired.path) }
+            try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(expired.path) }
         }
     }
 }

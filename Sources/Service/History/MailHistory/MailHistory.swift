@@ -24,6 +24,7 @@ package final class MailHistory: Sendable {
     package let erasures: Erasures
     /// Held while a query has a file open and while a file is replaced, because SQLite finds a file's WAL by name.
     let fileLock = Mutex(())
+    let noteReader = NoteReader()
     /// The names of damaged files that are not quarantined yet.
     let damaged = Mutex<Set<String>>([])
 

@@ -161,10 +161,11 @@ extension MailHistory {
     package func notes(on subjects: [MailNote.Subject]) throws(DatabaseError) -> [MailNote.Subject: [MailNote]] {
         var found: [MailNote.Subject: [MailNote]] = [:]
         for (day, subjects) in Dictionary(grouping: subjects, by: { RowKey.day(of: $0.message.ulid.time) }) {
-            try read(day) { _, database throws(DatabaseError) in
-                guard try database.hasNotes() else { return }
-                for subject in subjects { found[subject] = try database.notes(on: subject) }
+            let notes = try fileLock.withLock { _ throws(DatabaseError) -> [[MailNote]]? in
+                guard let file = file(of: day) else { return nil }
+                return try unlessDamaged(file) { () throws(DatabaseError) in try noteReader.notes(on: subjects, in: file) }
             }
+            for (subject, notes) in zip(subjects, notes ?? []) { found[subject] = notes }
         }
         return found
     }

@@ -64,12 +64,12 @@ extension MailHistory {
             let path = "\(directory)/\(name)"
             if name == HistoryWriter.fileName {
                 // The positions need no quarantine, because reading the journals again rebuilds them.
-                try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(path) }
+                try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(path) }
             } else {
                 try HistoryWriter.rewind(in: directory, includingRetired: includingRetired)
                 let isKept =
                     try quarantined.count { $0.original == name && !$0.isReplaced } < MailHistory.quarantinedPerName
-                try fileLock.withLock { _ throws(DatabaseError) in
+                try changeFiles { () throws(DatabaseError) in
                     if isKept { try move(name, to: "damaged-\(now.milliseconds)-\(name)") }
                     try HistoryFile.remove(path)
                 }

@@ -29,6 +29,8 @@ extension MailHistory {
         let retention = limits.retention ?? .zero
         let today = RowKey.day(of: now)
         let first = today - Int(retention.components.seconds / 86400)
+        // An idle connection would keep an earlier day's write-ahead log on disk.
+        fileLock.withLock { _ in noteReader.close() }
         try removeLeftovers()
         if pressure() > .none { for name in try emptyQuarantine() { dropped(name, .disk) } }
         for file in try quarantined where now - file.time > retention {
@@ -42,7 +44,7 @@ extension MailHistory {
             do throws(DatabaseError) {
                 guard file.hasMessages else {
                     guard file.day < today - MailHistory.sumsFor else { continue }
-                    try fileLock.withLock { _ throws(DatabaseError) in try HistoryFile.remove(file.path) }
+                    try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(file.path) }
                     continue
                 }
                 let reason: DropReason

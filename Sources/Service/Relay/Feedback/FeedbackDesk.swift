@@ -114,7 +114,7 @@ package final class FeedbackDesk: Sendable {
     /// Threads for blocking work: `lookups` queries the message history, and `reading` scans journals.
     let lookups: WorkThread
     let reading: WorkThread
-    /// Batches note lookups, because opening a history file costs far more than a lookup in it.
+    /// Batches note lookups, so that concurrent reports share one job on the `lookups` thread.
     let noteLookups = Batcher<MailNote.Subject, [MailNote.Subject: [MailNote]]?>()
     let state = Mutex(State())
     let settings: Mutex<FeedbackSettings>

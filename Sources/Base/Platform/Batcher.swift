@@ -21,7 +21,7 @@ package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
             // Detached, so that a crash is not blamed on the first caller's activity.
             Task.detached(executorPreference: TaskPool.shared) { [self] in
                 while let calls = takeWaiting() {
-                    let outcome = await work(calls.flatMap(\.items))
+                    let outcome = await work(calls.flatMap { $0.items })
                     for call in calls { call.caller.resume(returning: outcome) }
                 }
             }

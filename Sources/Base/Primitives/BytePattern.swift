@@ -1,3 +1,5 @@
+internal import Glibc
+
 /// Finds a pattern in linear time, also in text that nearly matches everywhere (Knuth, Morris and Pratt, 1977).
 package struct BytePattern: Sendable {
     private let bytes: [UInt8]
@@ -14,9 +16,12 @@ package struct BytePattern: Sendable {
         guard let first = bytes.first else { return nil }
         var (position, matched) = (start, 0)
         while position < text.count {
-            let byte = text[position]
+            if matched == 0 {
+                guard let next = text.firstIndex(of: first, from: position) else { return nil }
+                position = next
+            }
+            matched = extend(matched, by: text[position])
             position += 1
-            if matched > 0 || byte == first { matched = extend(matched, by: byte) }
             if matched == bytes.count { return position - matched..<position }
         }
         return nil
@@ -26,5 +31,21 @@ package struct BytePattern: Sendable {
         var length = length
         while length > 0, bytes[length] != byte { length = borders[length - 1] }
         return bytes[length] == byte ? length + 1 : 0
+    }
+}
+
+extension [UInt8] {
+    /// Like `firstIndex(of:)`, but many times faster in long texts.
+    package func firstIndex(of byte: UInt8, from start: Int) -> Int? {
+        // The pointer does not outlive the closure.
+        withUnsafeBytes { $0.firstIndex(of: byte, from: start) }
+    }
+}
+
+extension UnsafeRawBufferPointer {
+    package func firstIndex(of byte: UInt8, from start: Int) -> Int? {
+        guard let base = baseAddress, indices.contains(start) else { return nil }
+        // Safe: the searched range is within the buffer.
+        return memchr(base + start, Int32(byte), count - start).map { UnsafeRawPointer($0) - base }
     }
 }

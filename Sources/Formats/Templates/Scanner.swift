@@ -285,8 +285,12 @@ struct Scanner {
     }
 
     private func find(_ text: String, from start: Int) -> Int? {
-        let first = text.utf8.first
-        return source.indices.dropFirst(start).first { source[$0] == first && source[$0...].starts(with: text.utf8) }
+        var start = start
+        while let first = text.utf8.first, let index = source.firstIndex(of: first, from: start) {
+            if source[index...].starts(with: text.utf8) { return index }
+            start = index + 1
+        }
+        return nil
     }
 
     private func error(_ text: String, at offset: Int? = nil) -> TemplateError {

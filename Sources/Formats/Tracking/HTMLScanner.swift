@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Finds the tags of an HTML document in one pass, as the tokenizer of the HTML Standard does (§13.2.5).
 ///
 /// It works on bytes, so any charset that extends ASCII will do. Unlike a browser, it can read Outlook's conditional comments,
@@ -58,7 +60,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
 
     private mutating func skipToMarkup(_ text: (Range<Int>) -> Void) -> Bool {
         let start = position
-        let isFound = skip { $0 == "<" }
+        let isFound = skip(to: "<")
         lastBreak = isFound ? position : html[start...].lastIndex(of: 0x0a).map { $0 + 1 } ?? lastBreak
         text(start..<position)
         return isFound
@@ -100,7 +102,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         skip { !$0.isHTMLSpace }
         let quote: Unicode.Scalar? = take("\"") ? "\"" : take("'") ? "'" : nil
         let start = position
-        let isClosed = skip { quote == nil ? $0.isHTMLSpace || $0 == ">" : $0 == quote }
+        let isClosed = if let quote { skip(to: quote) } else { skip { $0.isHTMLSpace || $0 == ">" } }
         defer { if isClosed, quote != nil { position += 1 } }
         return start..<position
     }
@@ -114,7 +116,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         if element == "plaintext" { position = html.count }
         guard element.utf8.count > 2, Self.rawText.contains(element) else { return }
         let endTag = "</" + element
-        while skip(until: { $0 == "<" }) {
+        while skip(to: "<") {
             if matches(endTag), let next = html.dropFirst(position + endTag.utf8.count).first.map(Unicode.Scalar.init),
                 next.isHTMLSpace || next == "/" || next == ">"
             {
@@ -130,6 +132,11 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         var index = position
         while index < html.count, !isFound(Unicode.Scalar(html[index])) { index += 1 }
         position = index
+        return position < html.count
+    }
+
+    private mutating func skip(to character: Unicode.Scalar) -> Bool {
+        position = html.firstIndex(of: UInt8(ascii: character), from: position) ?? html.count
         return position < html.count
     }
 

@@ -45,10 +45,10 @@ package struct Link: Hashable, Sendable {
     /// Nil unless the URL is an absolute HTTP or HTTPS URL within `maximumLength`, and is either ASCII or in a UTF-8 body.
     private init?(_ url: [UInt8], at range: Range<Int>, isUTF8: Bool) {
         // Trims and removes white space as the URL Standard does (§4.4).
-        let url = url.drop { $0 <= 0x20 }.reversed().drop { $0 <= 0x20 }.reversed().filter {
-            $0 != 9 && $0 != 10 && $0 != 13
-        }
-        guard url.count <= Link.maximumLength, Link.hasScheme(url[...]), isUTF8 || url.allSatisfy({ $0 < 0x80 }) else {
+        var url = url.drop { $0 <= 0x20 }
+        while url.last ?? .max <= 0x20 { url.removeLast() }
+        url.removeAll { $0 == 9 || $0 == 10 || $0 == 13 }
+        guard url.count <= Link.maximumLength, Link.hasScheme(url), isUTF8 || url.allSatisfy({ $0 < 0x80 }) else {
             return nil
         }
         var ascii: [UInt8] = []

@@ -69,7 +69,8 @@ package struct TrackingPlan: Sendable {
             let links = TrackingPlan.links(in: content, isHTML: isHTML, isUTF8: isUTF8, limit: linksLeft)
             linksLeft -= links.count
             var edits: [Edit] = []
-            for found in links where !found.target.hasPrefix(bytes: origin + "/u/") {
+            let unsubscribePrefix = origin + "/u/"
+            for found in links where !found.target.hasPrefix(bytes: unsubscribePrefix) {
                 edits.append((found.range, link(.click, found.target)))
             }
             content = content.applying(edits)
@@ -126,6 +127,7 @@ extension [UInt8] {
     func applying(_ edits: [Edit]) -> [UInt8] {
         guard !edits.isEmpty else { return self }
         var (result, position) = ([UInt8](), 0)
+        result.reserveCapacity(edits.reduce(count) { $0 + $1.text.utf8.count })
         for edit in edits where edit.range.lowerBound >= position {
             result += self[position..<edit.range.lowerBound]
             result += edit.text.utf8

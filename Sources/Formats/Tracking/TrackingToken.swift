@@ -52,6 +52,8 @@ package struct TrackingKeys: Sendable {
     package static let keySize = idSize + 32
     private static let idSize = 4
     private static let tagSize = 16
+    /// Safe to share: a fetched cipher is immutable, and this one is never freed.
+    private nonisolated(unsafe) static let cipher = EVP_CIPHER_fetch(nil, "AES-128-SIV", nil)
 
     private let keys: [[UInt8]]
 
@@ -90,10 +92,9 @@ package struct TrackingKeys: Sendable {
 
     /// Encryption returns the tag and the ciphertext. Decryption returns nil unless the tag matches.
     private static func siv(encrypting: Bool, _ input: [UInt8], tag: [UInt8]?, key: [UInt8]) -> [UInt8]? {
-        let (cipher, context) = (EVP_CIPHER_fetch(nil, "AES-128-SIV", nil), EVP_CIPHER_CTX_new())
+        let context = EVP_CIPHER_CTX_new()
         defer {
             EVP_CIPHER_CTX_free(context)
-            EVP_CIPHER_free(cipher)
             ERR_clear_error()
         }
         var tag = tag ?? [UInt8](repeating: 0, count: tagSize)

@@ -1,22 +1,35 @@
 internal import Platform
 internal import Synchronization
 
-/// Runs slow work on one thread per API key, so that a key's requests wait only for each other. Idle threads are stopped.
+/// Runs slow work on one thread per API key, so that a key's requests wait only for each other.
 final class KeyThreads: Sendable {
-    private let threads = Mutex<[String: (thread: WorkThread, users: Int)]>([:])
+    /// The most idle threads that are kept for the next requests, because starting a thread costs as much as parsing one.
+    private static let maximumIdle = 4
+
+    private struct State {
+        var busy: [String: (thread: WorkThread, users: Int)] = [:]
+        var idle: [WorkThread] = []
+    }
+
+    private let state = Mutex(State())
+
+    deinit { for thread in state.withLock({ $0.idle }) { thread.abandon() } }
 
     func run<Value: Sendable>(for key: String, _ work: @escaping @Sendable () -> Value) async -> Value {
-        let thread = threads.withLock { threads in
-            let (thread, users) = threads[key] ?? (WorkThread("requests-read"), 0)
-            threads[key] = (thread, users + 1)
+        let thread = state.withLock { state in
+            let (thread, users) = state.busy[key] ?? (state.idle.popLast() ?? WorkThread("requests-read"), 0)
+            state.busy[key] = (thread, users + 1)
             return thread
         }
         let value = await thread.run(work)
-        let isIdle = threads.withLock { threads in
-            threads[key]?.users -= 1
-            return threads[key]?.users == 0 && threads.removeValue(forKey: key) != nil
+        let surplus = state.withLock { state -> WorkThread? in
+            state.busy[key]?.users -= 1
+            guard state.busy[key]?.users == 0 else { return nil }
+            state.busy[key] = nil
+            state.idle.append(thread)
+            return state.idle.count > KeyThreads.maximumIdle ? state.idle.removeFirst() : nil
         }
-        if isIdle { thread.stop() }
+        surplus?.stop()
         return value
     }
 }

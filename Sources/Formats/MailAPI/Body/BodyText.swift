@@ -117,9 +117,11 @@ struct BodyTextReader: Sendable {
 
     private static func decodeJSON(_ bytes: UnsafeRawBufferPointer, _ count: Int, _ output: inout [UInt8]) -> Int {
         var index = 0
-        while index < bytes.count, index < count {
+        let window = UnsafeRawBufferPointer(rebasing: bytes.prefix(count))
+        output.reserveCapacity(output.isEmpty ? window.count : 0)
+        while index < window.count {
             let start = index
-            while index < bytes.count, index < count, bytes[index] != 0x5c { index += 1 }
+            index = window.firstIndex(of: 0x5c, from: index) ?? window.count
             output += UnsafeRawBufferPointer(rebasing: bytes[start..<index])
             guard index < count, index + 1 < bytes.count, bytes[index] == 0x5c else { continue }
             let escape = bytes[index + 1]

@@ -1,4 +1,4 @@
-internal import Glibc
+internal import Primitives
 
 /// Converts every line ending to CRLF, as SMTP requires (RFC 5321 §2.3.8), in a text that arrives in pieces.
 struct LineEnds: Sendable {
@@ -23,10 +23,7 @@ struct LineEnds: Sendable {
         piece.withUnsafeBufferPointer { bytes in
             guard let base = bytes.baseAddress else { return }
             var (start, carriageReturn, lineFeed) = (0, -1, -1)
-            func find(_ byte: Int32) -> Int {
-                memchr(base + start, byte, bytes.count - start).map { UnsafeRawPointer($0) - UnsafeRawPointer(base) }
-                    ?? bytes.count
-            }
+            func find(_ byte: UInt8) -> Int { piece.firstIndex(of: byte, from: start) ?? bytes.count }
             while start < bytes.count {
                 if carriageReturn < start { carriageReturn = find(0x0d) }
                 if lineFeed < start { lineFeed = find(0x0a) }

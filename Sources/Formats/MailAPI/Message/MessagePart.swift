@@ -115,20 +115,25 @@ final class MessagePart: Sendable {
     }
 
     func search(for syntax: Placeholders) throws(RequestError) -> Search {
-        try cached(\.searches[syntax]) {
-            Result { () throws(RequestError) in
-                var (search, reader) = (Search(), PlaceholderReader(file, syntax))
-                while let piece = reader.next() {
-                    try reader.checkProgress(field)
-                    if case .placeholder(let name) = piece { search.counts[name, default: 0] += 1 }
-                    guard search.counts.count <= Placeholders.maximumCount else {
-                        throw RequestError(
-                            .tooLarge, field, "has more than \(Placeholders.maximumCount) different placeholders")
+        // Not through `cached`, because a key path with a subscript is built anew on every call.
+        try cache.withLock { cache in
+            let result =
+                cache.searches[syntax]
+                ?? Result { () throws(RequestError) in
+                    var (search, reader) = (Search(), PlaceholderReader(file, syntax))
+                    while let piece = reader.next() {
+                        try reader.checkProgress(field)
+                        if case .placeholder(let name) = piece { search.counts[name, default: 0] += 1 }
+                        guard search.counts.count <= Placeholders.maximumCount else {
+                            throw RequestError(
+                                .tooLarge, field, "has more than \(Placeholders.maximumCount) different placeholders")
+                        }
                     }
+                    search.steps = reader.steps
+                    return search
                 }
-                search.steps = reader.steps
-                return search
-            }
+            cache.searches[syntax] = result
+            return result
         }.get()
     }
 

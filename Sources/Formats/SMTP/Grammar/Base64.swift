@@ -12,12 +12,15 @@ package enum Base64 {
         }
         var text = [UInt8](repeating: 0, count: (bytes.count + 2) / 3 * 4 + 1)
         let count = EVP_EncodeBlock(&text, bytes, Int32(bytes.count))
-        return Array(text.prefix(Int(count)))
+        text.removeLast(text.count - Int(count))
+        return text
     }
 
     /// Encodes with the URL-safe alphabet (§5), without padding.
     package static func encodeForURL(_ bytes: [UInt8]) -> String {
-        let text = encode(bytes).filter { $0 != 0x3d }.map { $0 == 0x2b ? 0x2d : $0 == 0x2f ? 0x5f : $0 }
+        var text = encode(bytes)
+        while text.last == 0x3d { text.removeLast() }
+        for index in text.indices where text[index] < 0x30 { text[index] = text[index] == 0x2b ? 0x2d : 0x5f }
         return String(decoding: text, as: UTF8.self)
     }
 

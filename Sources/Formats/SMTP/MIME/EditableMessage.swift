@@ -88,10 +88,12 @@ package struct EditableMessage {
             let isChanged = edit(body) { piece in
                 kept? += piece
                 if kept?.count ?? 0 > Self.maximumKept { kept = nil }
-                for byte in piece {
-                    line = byte == 0x0a ? 0 : line + 1
-                    longest = max(longest, line)
+                var start = 0
+                while let end = piece.firstIndex(of: 0x0a, from: start) {
+                    (longest, line, start) = (max(longest, line + end - start), 0, end + 1)
                 }
+                line += piece.count - start
+                longest = max(longest, line)
             }
             guard isChanged else { continue }
             // The encoding stays unless a line has become too long for it (RFC 5321 §4.5.3.1.6).

@@ -122,7 +122,9 @@ def random_templates():
     count = 20_000 if os.environ.get("BATON_SLOW_TESTS") else 1000
     with Stage() as stage:
         null_context = ("{{#each rows}}{{#if 1}}{{../name}}{{/if}}{{/each}}", {"name": "Ann", "rows": [None]})
-        differences = Engine(stage).differences([null_context, *(Generator(seed).case() for seed in range(count))])
+        text_context = ('{{#*inline "p"}}{{#each this}}{{@key}}={{.}} {{/each}}{{/inline}}{{> p a b=1}}', {"a": "xé"})
+        cases = [null_context, text_context, *(Generator(seed).case() for seed in range(count))]
+        differences = Engine(stage).differences(cases)
         shortest = sorted(differences, key=lambda result: len(result[0]))[:3]
         check(not differences, f"{len(differences)} differ, such as (template, data, expected, got): {shortest}")
         return f"{count} templates"

@@ -193,6 +193,11 @@ struct Renderer {
         var context = scope.this
         if let expression = partial.context { context = try evaluate(expression, in: scope) ?? .null }
         if !partial.options.isEmpty {
+            // handlebars.js copies the context's properties, and those of a string are its characters.
+            if case .text(let text) = context {
+                try spend(text.utf8.count)
+                context = .object(.init(text.unicodeScalars.enumerated().map { (String($0), .text(String($1))) }))
+            }
             let members =
                 try self.members(of: context) + evaluate(partial.options, in: scope).map { (name: $0, value: $1) }
             try spend(members.count)

@@ -48,8 +48,9 @@ package struct TemplateService: Service {
         let all = try await store.all(of: asked.key)
         let (old, others) = (all.filter { $0.version.name == name }, all.newest.filter { $0.name != name })
         let ids = asked.ids ?? old.first?.version.ids ?? []
+        let wanted = [name] + ids
         for other in others {
-            guard let taken = ([name] + ids).first(where: { $0 == other.name || other.ids.contains($0) }) else {
+            guard let taken = wanted.first(where: { $0 == other.name || other.ids.contains($0) }) else {
                 continue
             }
             throw ServiceError(

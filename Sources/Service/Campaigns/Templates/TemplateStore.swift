@@ -163,7 +163,10 @@ package struct TemplateStore: Sendable {
 extension [TemplateStore.Entry] {
     /// The newest version of each template, from a list that is sorted as the store returns it.
     package var newest: [TemplateVersion] {
-        var seen: Set<[String?]> = []
-        return map(\.version).filter { seen.insert([$0.key, $0.name]).inserted }
+        var newest: [TemplateVersion] = []
+        for entry in self where entry.version.name != newest.last?.name || entry.version.key != newest.last?.key {
+            newest.append(entry.version)
+        }
+        return newest
     }
 }

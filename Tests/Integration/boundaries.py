@@ -306,7 +306,8 @@ ROWS = [
     buffer("links", "data baton", (1000,),
            lambda n: tracked(links=[f"https://example.com/{link}" for link in range(n)])),
     buffer("attributes", TRACKED, (100, 100_000), lambda n: tracked("<p" + " a=b\n" * n + ">")),
-    limit("tracked-copies", "baton data", 10_000, lambda n: tracked(recipients=n), slow=True, alone=True),
+    # Not as a composed message: 10,000 copies of its To field would exceed the request's limit of 2 GiB.
+    limit("tracked-copies", "baton-raw data", 10_000, lambda n: tracked(recipients=n), slow=True, alone=True),
     limit("list-name", "baton resend data", 100, lambda n: {"list_name": word(n)}),
     probe("tracking-path", "http", (2000, 32 * KiB),
           lambda n: http(f"/{RANDOM.choice('ocu')}/{word(n)}", listener="tracking")),

@@ -89,8 +89,9 @@ package struct MailCall: Sendable {
         guard copies <= MailCall.maximumCopies, size <= MailCall.maximumBytes else {
             throw RequestError(
                 .tooLarge,
-                "with a tracked copy for each recipient, there would be more than \(MailCall.maximumCopies) messages or "
-                    + "\(MailCall.maximumBytes) bytes: send to fewer recipients at once")
+                "with a tracked copy for each recipient, there would be \(copies) messages of \(size) bytes in all, which is "
+                    + "more than \(MailCall.maximumCopies) messages or \(MailCall.maximumBytes) bytes: "
+                    + "send to fewer recipients at once")
         }
         try checkTotals()
     }

@@ -39,6 +39,16 @@ struct GossipTests {
         #expect(a.value("long", of: Self.ids[1])?.count == heard && a.value("state", of: Self.ids[1]) == [1])
     }
 
+    @Test("the keys of 64 upstreams fit beside the node's own")
+    func manyUpstreams() {
+        var a = Gossip(me: Self.ids[0], incarnation: 1, at: Self.at(0))
+        var b = Gossip(me: Self.ids[1], incarnation: 1, at: Self.at(0))
+        let kinds = ["health", "failures", "reputation", "confirmations", "limits", "own"]
+        for kind in kinds { for upstream in 0..<64 { b.set("\(kind)/\(upstream)", to: [1]) } }
+        a.merge(b.deltas(for: a.digest()), at: Self.at(1))
+        #expect(a.values(of: Self.ids[1]).count == 64 * kinds.count)
+    }
+
     @Test("a node is alive while its version moves, and not longer than a lease")
     func liveness() {
         var a = Gossip(me: Self.ids[0], incarnation: 1, at: Self.at(0))

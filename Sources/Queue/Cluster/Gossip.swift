@@ -34,7 +34,8 @@ package struct Gossip: Sendable {
     static let maximumValue = 1 << 20
     /// The most nodes that are tracked; further ones are ignored. No real cluster has that many.
     static let maximumNodes = 1024
-    static let maximumRecords = 256
+    /// The most keys per node. Each of up to 64 upstreams has five, and about a dozen more describe the node.
+    static let maximumRecords = 512
 
     private struct Known: Sendable {
         var incarnation: UInt64

@@ -1,6 +1,7 @@
-import MailAPI
 import Primitives
 import Testing
+
+@testable import MailAPI
 
 /// What the SDKs of providers really send.
 @Suite struct SampleTests {
@@ -26,6 +27,12 @@ import Testing
             #expect(message.contains("aXRlbTtwaWVjZXMKYmF0b247MQo="))
             #expect(message.contains("order.csv"))
         }
+    }
+
+    @Test(arguments: Sample.names.filter { $0.hasPrefix("ses") }) func pixelTagIsKnown(name: String) throws {
+        let request = try Sample(name).request
+        let mail = try MailAPIs.api(for: request).api.read(request).messages[0].get()
+        #expect(mail.tracking.pixelTag == "{{ses:openTracker}}")
     }
 
     @Test(arguments: Sample.names.filter { $0.hasPrefix("ses") }) func signatureIsChecked(name: String) throws {

@@ -15,14 +15,17 @@ struct SESAPI: MailAPI {
     /// Completes and checks a single message, for both versions of the API.
     static func call(_ mail: MailRequest, _ request: MailAPIRequest) throws(RequestError) -> MailCall {
         var mail = mail
-        mail.unsubscribePlaceholders = [placeholder]
-        mail.tracking.pixelTag = "{{ses:openTracker}}"
+        usePlaceholders(in: &mail)
         mail.takeTagsFromLabels()
         try mail.useReturnPath()
         let call = try MailCall(mail, maximumMessageSize: request.maximumMessageSize)
         // Nodemailer verifies its key by sending to `invalid@invalid`, and expects a rejection.
         guard try call.messages[0].get().recipients.allSatisfy({ $0.domainKey == "invalid" }) else { return call }
         throw RequestError(.refusedContent, "mail to the domain \"invalid\" is not accepted")
+    }
+
+    static func usePlaceholders(in mail: inout MailRequest) {
+        (mail.unsubscribePlaceholders, mail.tracking.pixelTag) = ([placeholder], "{{ses:openTracker}}")
     }
 
     private func readSingle(_ fields: ObjectReader, _ request: MailAPIRequest) throws(RequestError) -> MailRequest {
@@ -159,6 +162,7 @@ struct SESAPI: MailAPI {
         guard (1...SESAPI.maximumBulk).contains(entries.count) else {
             throw RequestError(.malformed, "BulkEmailEntries", "expected 1 to \(SESAPI.maximumBulk) entries")
         }
+        SESAPI.usePlaceholders(in: &common)
         try common.prepareForCopies()
         var call = MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize)
         for entry in entries { try call.add { () throws(RequestError) in try personalized(common, defaults, entry) } }

@@ -50,6 +50,7 @@ struct SESQueryAPI: MailAPI {
         -> MailCall
     {
         var (common, call) = (common, MailCall(isWhole: false, maximumMessageSize: request.maximumMessageSize))
+        SESAPI.usePlaceholders(in: &common)
         try common.prepareForCopies()
         for number in 1...SESAPI.maximumBulk {
             let entry = "Destinations.member.\(number)."

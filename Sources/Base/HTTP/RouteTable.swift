@@ -31,6 +31,9 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
     package let audit: String?
     /// How the route treats a dry run. Nil for queries and for routes between nodes.
     package let dryRun: DryRun?
+    /// Whether the route writes a whole record from what this node knows, which on a stale node would undo a removal or a
+    /// rotation. Removals and rules do not, so that an operator can always stop mail.
+    package private(set) var needsMajority = false
     fileprivate let handler: Handler<HTTPResponse>
 
     /// A query with a JSON response.
@@ -53,11 +56,11 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
     /// A route that changes state, and so must name an audit action. The summary defaults to `baton` followed by that action.
     package static func post(
         _ path: String, _ role: Role, _ summary: String? = nil, audit: String, dryRun: DryRun = .rejected,
-        takes inputs: String = "", _ handler: @escaping Handler<any Encodable>
+        needsMajority: Bool = false, takes inputs: String = "", _ handler: @escaping Handler<any Encodable>
     ) -> Self {
         Self(
             method: "POST", path: path, access: .role(role), summary: summary ?? "baton \(audit)", inputs: inputs,
-            audit: audit, dryRun: dryRun, handler: { .json(try await handler($0, $1)) })
+            audit: audit, dryRun: dryRun, needsMajority: needsMajority, handler: { .json(try await handler($0, $1)) })
     }
 
     /// A route that only other nodes may use, for replication.

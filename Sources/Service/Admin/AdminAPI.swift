@@ -67,7 +67,7 @@ package struct AdminAPI: HTTPService {
             if case .remote = scope, case .user(let name, _) = caller { request.user = name }
             // Catch up first: changes are checked against this node's cluster records, for example whether a key exists.
             let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
-            if !isCurrent, try AdminAPI.rewritesRecord(AdminAPI.routes.route(for: request, from: caller).route.path) {
+            if !isCurrent, try AdminAPI.routes.route(for: request, from: caller).route.needsMajority {
                 return .error(
                     503, "nothing was changed, because this node cannot catch up with a majority; see baton status")
             }
@@ -92,13 +92,6 @@ package struct AdminAPI: HTTPService {
         } catch {
             return error.response
         }
-    }
-
-    /// Whether the route writes a whole record from what this node knows. On a stale node, that would undo a removal or a
-    /// rotation. Removals and rules work without a majority, so that an operator can always stop mail.
-    private static func rewritesRecord(_ path: String) -> Bool {
-        ["keys", "users", "domains", "webhooks", "alerts"].contains(path)
-            || ["/rotate", "/activate"].contains(where: path.hasSuffix)
     }
 
     private func authenticate(_ request: HTTPRequest) throws(BadRequest) -> RouteTable<AdminAPI>.Caller {

@@ -189,11 +189,12 @@ extension AdminAPI {
     private static let credentials: Routes = [
         .get("keys", .read, "baton key list") { await $0.credentials($1).keys() },
         .post(
-            "keys", .administer, audit: "key add",
+            "keys", .administer, audit: "key add", needsMajority: true,
             takes: "\(credentialKeys), smtp, key, ses, accessKeyId"
         ) { try await $0.credentials($1).addKey($1.credential()) },
         .post(
-            "keys/rotate", .administer, audit: "key rotate", takes: "name, keep, finish, expires, key, ses, accessKeyId"
+            "keys/rotate", .administer, audit: "key rotate", needsMajority: true,
+            takes: "name, keep, finish, expires, key, ses, accessKeyId"
         ) {
             try await $0.credentials($1).rotateKey($1.credential())
         },
@@ -202,10 +203,13 @@ extension AdminAPI {
         },
         .get("users", .read, "baton user list") { await $0.credentials($1).users() },
         .post(
-            "users", .administer, audit: "user add",
+            "users", .administer, audit: "user add", needsMajority: true,
             takes: "\(credentialKeys), maximumMessageSize, providerHeaders, password, newPassword"
         ) { try await $0.credentials($1).addUser($1.credential()) },
-        .post("users/rotate", .administer, audit: "user rotate", takes: "name, keep, finish, expires, password") {
+        .post(
+            "users/rotate", .administer, audit: "user rotate", needsMajority: true,
+            takes: "name, keep, finish, expires, password"
+        ) {
             try await $0.credentials($1).rotateUser($1.credential())
         },
         .post("users/remove", .administer, audit: "user remove", takes: "name, hold") {
@@ -214,13 +218,18 @@ extension AdminAPI {
         .get("domains", .read, "baton domain list") {
             await $0.credentials($1).domains(checkedBy: $0.features.domains)
         },
-        .post("domains", .administer, audit: "domain add", takes: "name, subdomains, selector, key") {
+        .post(
+            "domains", .administer, audit: "domain add", needsMajority: true, takes: "name, subdomains, selector, key"
+        ) {
             try await $0.credentials($1).addDomain($1.domain())
         },
-        .post("domains/{name}/rotate", .administer, audit: "domain rotate", takes: "subdomains, selector, key") {
+        .post(
+            "domains/{name}/rotate", .administer, audit: "domain rotate", needsMajority: true,
+            takes: "subdomains, selector, key"
+        ) {
             try await $0.credentials($1).rotateDomain($1.parameter, $1.domain())
         },
-        .post("domains/{name}/activate", .administer, audit: "domain activate") {
+        .post("domains/{name}/activate", .administer, audit: "domain activate", needsMajority: true) {
             try await $0.credentials($1).activateDomain($1.parameter)
         },
         .post("domains/{name}/remove", .administer, audit: "domain remove") {
@@ -248,7 +257,7 @@ extension AdminAPI {
     private static let events: Routes = [
         .get("webhooks", .read, "baton webhook list") { try await $0.webhooks($1).all() },
         .post(
-            "webhooks", .administer, audit: "webhook add",
+            "webhooks", .administer, audit: "webhook add", needsMajority: true,
             takes: "name, url, format, users[], events[], batch, allowPrivate, replace, newSecret, secret"
         ) {
             try await $0.webhooks($1).add($1.json(like: #"{"name": "shop", "url": "https://shop.example.com/events"}"#))
@@ -280,15 +289,17 @@ extension AdminAPI {
         ) {
             try await $0.unsubscribes($1).change($1.unsubscribes(), isAdding: false)
         },
-        .post("tracking/rotate", .administer, audit: "tracking rotate") {
+        .post("tracking/rotate", .administer, audit: "tracking rotate", needsMajority: true) {
             try await $0.unsubscribes($1).rotateTrackingKey()
         },
     ]
 
     private static let alerts: Routes = [
         .get("alerts", .read, "baton alert list") { await $0.alerts($1).all() },
-        .post("alerts", .administer, audit: "alert add", takes: "name, url, format, allowPrivate, to[], from, severity")
-        {
+        .post(
+            "alerts", .administer, audit: "alert add", needsMajority: true,
+            takes: "name, url, format, allowPrivate, to[], from, severity"
+        ) {
             try await $0.alerts($1).add($1)
         },
         .post("alerts/{name}/test", .operate, audit: "alert test") { try await $0.alerts($1).test($1.parameter) },

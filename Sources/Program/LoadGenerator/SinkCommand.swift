@@ -40,7 +40,9 @@ package enum SinkCommand {
         let run = SinkRun(
             replies: replies, delay: delay, extensions: extensions.filter { !without.contains($0) }, book: book,
             keepDirectory: given.text("keep"), limit: limit)
-        if !given.has("json") { printLine("baton sink: listening on \(text.prefix { $0 != ":" }):\(port)") }
+        if !given.has("json") {
+            printLine("baton sink: listening on \(text.split(atLast: ":")?.before ?? text):\(port)")
+        }
         run.run(listening: descriptor)
         printLine(given.has("json") ? run.statistics.json : run.statistics.text)
         return 0

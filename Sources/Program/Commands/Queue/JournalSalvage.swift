@@ -17,7 +17,7 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
     let plan: SalvageAnswer = try client.decode(told)
     let isAccepted = arguments.has("accept-loss")
     let isJSON = arguments.has("json")
-    if isJSON, !isAccepted { Output.write(told) }
+    if isJSON, !isAccepted || plan.journals == 0 { Output.write(told) }
     guard plan.journals > 0 else {
         if !isJSON { Output.line("nothing to salvage: every journal has a majority of its copies") }
         return 0

@@ -139,6 +139,11 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
     let isBulk = request.ids == nil
     let mustAsk = isBulk && !arguments.has("yes")
     if mustAsk, !arguments.has("dry-run") { try requireTerminal() }
+    if verb == "cancel", arguments.text("state") == "unconfirmed" {
+        Output.error(
+            "warning: this discards the copies that are kept for resending, and queue restore cannot bring them back",
+            level: .warning)
+    }
     if arguments.has("dry-run") || mustAsk {
         request.dryRun = true
         let answer = try client.perform(request)

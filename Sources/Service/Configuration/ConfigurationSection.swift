@@ -13,13 +13,11 @@ struct ConfigurationSection {
     let keys: [String]
     private let members: [String: JSON5.Member]
 
-    /// Reports every key that is not in `keys`. The keys in `reserved` are reported as belonging to a later version.
-    init?(_ value: JSON5, at path: String, keys: [String], reserved: [String] = [], _ report: ConfigurationReport) {
+    /// Reports every key that is not in `keys`.
+    init?(_ value: JSON5, at path: String, keys: [String], _ report: ConfigurationReport) {
         self.init(anyKeysOf: value, at: path, report)
         for key in self.keys where !keys.contains(key) {
-            if reserved.contains(key) {
-                error(key, "not supported in this version; remove the key")
-            } else if let best = nearest(key, of: keys) ?? nearest(key, of: reserved) {
+            if let best = nearest(key, of: keys) {
                 error(key, "unknown key; did you mean \(best)?")
             } else {
                 error(key, "unknown key; known here: \(keys.joined(separator: ", "))")
@@ -51,8 +49,8 @@ struct ConfigurationSection {
 
     func warning(_ key: String, _ text: String) { report.warning(path(key), place(of: key), text) }
 
-    func section(_ key: String, keys: [String], reserved: [String] = []) -> ConfigurationSection? {
-        value(key).flatMap { ConfigurationSection($0, at: path(key), keys: keys, reserved: reserved, report) }
+    func section(_ key: String, keys: [String]) -> ConfigurationSection? {
+        value(key).flatMap { ConfigurationSection($0, at: path(key), keys: keys, report) }
     }
 
     // MARK: Plain values

@@ -54,8 +54,8 @@ struct Claim: Sendable {
         return isGranted(byAll: set) && haveAnswered(witnesses)
     }
 
-    /// Whether the grants of the surviving half of a replica set suffice. Committed frames are on more than half of the
-    /// disks, so a survivor has them if all surviving copies are whole.
+    /// Whether the grants of the surviving half of a replica set suffice. Committed frames are on more than half of the disks, so
+    /// at least one survivor has those frames, provided that no surviving copy is damaged.
     func isGranted(byHalf set: [ReplicaID], witnesses: [ReplicaID]?) -> Bool {
         set.allSatisfy { grants[$0]?.isWhole == true } && haveAnswered(witnesses)
     }

@@ -36,7 +36,7 @@ package enum ClusterRequest: Sendable {
 
     /// Makes a test connection to the peer's listener, to see whether its process is dead. Answered by `.knocked`.
     case knock(ReplicaID)
-    /// A peer's disk was seen for the first time. The host persists its id, so that journals can be opened with it.
+    /// A peer's disk was seen for the first time. The host persists the disk's id, so that new journals can use it as a replica.
     case met(ReplicaID)
 
     /// Continuing would violate an invariant. The process must exit with this message.

@@ -21,7 +21,7 @@ package struct ClusterNode: Sendable {
     var burials: [JournalID: Burial] = [:]
     var recentlyBuried = RecentlyBuried()
     var watches: [ReplicaID: ProcessWatch] = [:]
-    /// For each peer, the epoch of each journal that was promised to it when the test connection to it began.
+    /// For each peer, the epoch that each journal had promised to that peer when the test connection to the peer began.
     var promisedAtKnock: [ReplicaID: [JournalID: UInt64]] = [:]
     var incarnations: [ReplicaID: UInt64] = [:]
     /// Nil until the stored progress is recovered.

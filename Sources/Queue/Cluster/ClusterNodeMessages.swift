@@ -56,7 +56,7 @@ extension ClusterNode {
         return burials[journal] == nil
     }
 
-    /// Creates an empty replica if this disk has none, because a peer addresses it as one.
+    /// Creates an empty replica of the journal if this disk has none. A peer's message has shown that this disk should hold one.
     private mutating func ensureReplica(_ journal: JournalID, isOpening: Bool = false, _ turn: inout ClusterTurn) {
         guard journals[journal] == nil else { return }
         journals[journal] = Replica(
@@ -64,7 +64,7 @@ extension ClusterNode {
         if !isOpening, mayHaveLost(journal) { journals[journal]?.distrustCopy(&turn) }
     }
 
-    /// Refuses to vote while a peer may still report that this disk was reverted. No disk can have lost part of a new journal.
+    /// Refuses to vote while a peer may still report a revert of this disk. New journals are exempt: they have no frames to lose.
     private func refusalWhileWaiting(_ item: ClaimRequest.Item, at now: Instant) -> ClaimAnswers.Item? {
         guard !item.isOpening, let end = waitEnd(at: now) else { return nil }
         return .refused(item.journal, epoch: item.epoch, promised: 0, expiresIn: end - now)

@@ -15,7 +15,7 @@ struct RevertWatch: Sendable {
 
     /// Peers that have recorded a progress mark of this process, which shows that they found no unrepaired revert of this disk.
     var confirmed: Set<String> = []
-    /// For each reverted peer, the progress mark that it lost. This node has already called `rescueCopy` for that revert.
+    /// For each reverted peer, the progress mark that its disk lost. An entry means that `rescueCopy` has run for that revert.
     var rescued: [ReplicaID: ProgressMark] = [:]
     /// For each peer, the local journals that its last progress report listed as unknown.
     var unknownTo: [String: Set<JournalID>] = [:]
@@ -66,7 +66,7 @@ extension ClusterNode {
         nextPulse = now
     }
 
-    /// Call this before handling any peer event. After a whole lease without contact, any disk may have been reverted.
+    /// Call this before any peer event. After a lease without contact a disk may have been reverted, so it awaits reports again.
     mutating func noteContact(at now: Instant) {
         guard let last = reverts?.lastContact else { return }
         reverts?.lastContact = now
@@ -131,7 +131,7 @@ extension ClusterNode {
                 .stop("node \(witness.node) has seen a later state of this process: a snapshot was resumed"))
         }
         reverts?.progress.lost = seen
-        // Store `lost` only after the copies are marked as damaged: once it is announced, the witness stops reporting the revert.
+        // Store `lost` only after the copies are marked as damaged: once `lost` is announced, the witness stops its reports.
         reverts?.nextStore = turn.now + RevertWatch.storeInterval
         turn.effects.append(.reverted(witness: witness))
         guard !settings.has(.revertedVotes) else { return }
@@ -143,7 +143,7 @@ extension ClusterNode {
     ) {
         guard let latest = report.runs.last, let since = reverts?.wait.lowerBound else { return }
         let seen = reverts?.progress.peers[peer] ?? .zero
-        // Within one process, a lower mark is only a delayed message.
+        // A lower mark from the same process indicates a delayed message, not a revert.
         if seen.incarnation != incarnation, !report.runs.reach(seen) {
             if reverts?.rescued.updateValue(seen, forKey: peer) != seen {
                 for journal in report.journalsVotedIn(after: seen) {
@@ -155,7 +155,7 @@ extension ClusterNode {
         reverts?.progress.peers[peer] = max(seen, latest)
     }
 
-    /// Buries journals that a revert restored and no peer knows. A claim cannot always do so, as when this disk was joining.
+    /// Buries journals that a revert restored and that no peer knows. A claim cannot bury them all: a joining disk never claims.
     private mutating func buryForgotten(_ unknown: [JournalID], reportedBy peer: ReplicaID, _ turn: inout ClusterTurn) {
         let candidates = unknown.filter(mayHaveLost)
         reverts?.unknownTo[peer.node] = Set(candidates)
@@ -194,7 +194,7 @@ extension Replica {
     /// Whether the copy may have lost frames, and no owner has confirmed it since this process started.
     fileprivate var isOutdated: Bool { !copy.isWhole && caughtUpAt == nil }
 
-    /// - Parameter rescuing: True if the journal may not have been retired, so that its unfinished messages must be checked.
+    /// - Parameter rescuing: True if the journal may not have been retired. Its unfinished messages are then queued again.
     mutating func markObsolete(rescuing: Bool, _ turn: inout ClusterTurn) {
         if rescuing, !copy.isEmpty { turn.ask(disk: .rescue(journal)) }
         isObsolete = true
@@ -208,8 +208,8 @@ extension Replica {
         turn.ask(disk: .damaged(journal))
     }
 
-    /// Sets the copy aside, because a reverted disk has voted in the journal. The journal may have continued without frames
-    /// that are committed here, even in an epoch that this copy has too, so log matching cannot repair the copy.
+    /// Sets the copy aside, because a reverted disk has voted in the journal. The journal may have continued without frames that
+    /// this copy holds as committed, and may have reused one of this copy's epochs, so log matching cannot repair the copy.
     fileprivate mutating func rescueCopy(unlessCaughtUpSince since: Instant, _ turn: inout ClusterTurn) {
         guard owner == nil, !copy.isEmpty, caughtUpAt.map({ $0 < since }) ?? true else { return }
         if isClaiming { giveUp(&turn) }

@@ -19,7 +19,7 @@ extension ClusterNode {
             if hasManyJournals { waiting.append((due, journal)) } else { startClaim(journal, &turn) }
         }
         if !waiting.isEmpty {
-            // Limit concurrent claims: too many at once would all time out, again and again. The earliest due start first, so that
+            // Limit concurrent claims: too many at once would time out repeatedly. Start the claims that were due earliest, so that
             // each surviving node begins with the journals for which it is the first-ranked candidate.
             let room = ClusterNode.maximumClaims - journals.keys.count { journals[$0]?.isClaiming == true }
             for (_, journal) in waiting.sorted(by: <).prefix(max(0, room)) { startClaim(journal, &turn) }
@@ -124,7 +124,7 @@ extension ClusterNode {
         replica.presentNodes = otherNodes
         // Do not claim without a quorum: the claim would fail, and only delay the next candidate.
         guard isQuorumConnected(replica) else { return nil }
-        // Wait for a claimant that this node supported, longer if disks are slow. Otherwise the two claims abort each other.
+        // Give a claimant that this node supported time to finish (more if disks are slow), or the claims abort each other.
         let courtesy = ClusterSettings.courtesyDelay + settings.disks.ownWait * 4
         let polite = replica.supportedOtherClaimAt.map { $0 + courtesy } ?? ended
         return max(ended + rankDelay(replica, now), polite, replica.notBefore, waitEnd(at: now) ?? ended)
@@ -152,7 +152,7 @@ extension ClusterNode {
         guard let (epoch, successor) = replica.nominee, epoch == replica.promisedEpoch,
             owner == me || replica.lastRelease?.epoch == epoch, candidates.contains(successor)
         else { return delay }
-        // The successor gets a head start of one lease, in case it needs replicas that were not told of the release.
+        // The successor gets a head start of one lease, because it may need grants from replicas that got no `Release`.
         return successor == me ? .zero : settings.lease + delay
     }
 }
@@ -172,7 +172,7 @@ extension Replica {
         if let joining = owner?.joining { renewals[joining.replica, default: []].append(renewal) }
     }
 
-    /// When the last promise stopped binding; nil while it binds, or while this node is owner or claimant.
+    /// When the last promise expired or was ended; nil while it is in force, or while this node is owner or claimant.
     fileprivate mutating func ownerlessSince(_ now: Instant) -> Instant? {
         guard case .follower = role else { return nil }
         return endedAt(now)

@@ -3,10 +3,10 @@ package import Primitives
 /// Replicated key-value state that belongs to no journal, such as drained nodes, disabled upstreams, suppressions and
 /// bans (`queue.md`, 'Cluster records').
 ///
-/// Every node stores every record and may write any; of two writes to one key, the higher version wins. A version is a
-/// wall time and the writer's disk. Whatever the clock does, it is higher than the version it replaces and than every
-/// earlier version from that disk. A version vector with one time per disk therefore says which writes a node has.
-/// Peers send the missing ones in bounded parts; repeated, late or reordered parts are harmless.
+/// Every node stores every record and may write any; of two writes to one key, the higher version wins. A version is a wall time
+/// and the writer's disk. Even if the clock goes back, a new version is higher than the one it replaces and than every earlier
+/// version from that disk. A version vector with one time per disk therefore says which writes a node has. Peers send the missing
+/// writes in bounded parts; repeated, late or reordered parts are harmless.
 ///
 /// A node announces and forwards only what is synced on its disk. The host writes what `fileToStore` returns and calls `stored`
 /// when it is durable. A command completes when a majority has its version on disk (`isHeld`).
@@ -14,7 +14,7 @@ package import Primitives
 /// A removed record is a marker without a value. An expired record is hidden at once and deleted after `retention`,
 /// unless it is of one of the `permanentKinds`.
 package struct ClusterRecords: Sendable {
-    /// Each budget has its own size limits, so that a long suppression list leaves room for the operator's commands.
+    /// A class of records with its own size limits, so that a long suppression list leaves room for the operator's commands.
     package enum Budget: Hashable, Sendable, CaseIterable {
         case control, suppressions
 
@@ -32,7 +32,7 @@ package struct ClusterRecords: Sendable {
     package static let maximumValue = 4096
     /// How long an expired record is kept, so that it still overrides older values on nodes that were down.
     package static let retention = Duration.days(7)
-    /// The kinds whose removals are never deleted, so that a node cannot revive a record however long it was away.
+    /// The kinds whose removal markers are never deleted, so that a node cannot revive a record however long it was down.
     static let permanentKinds: Set = [
         "key", "user", "dkim", "dkim-active", "rule", "webhook", "alert", "upstream", "drain",
     ]
@@ -64,8 +64,8 @@ package struct ClusterRecords: Sendable {
     /// The progress of each peer's multi-part delta: the version vector of its first part, and the key hash at which its latest
     /// part ended.
     private var partial: [ReplicaID: (claims: [RecordsDigest.Head], upTo: UInt32)] = [:]
-    /// The highest version of this disk's own writes that a peer has reported; new versions must exceed it. It is ahead of the
-    /// local file only after the disk was rolled back.
+    /// The highest version of this disk's own writes that a peer has reported; new versions must exceed it. This value is ahead of
+    /// the local file only after the disk was rolled back.
     private var ownFloor = WallTime(milliseconds: 0)
     private var clockSteps: UInt64 = 0
 
@@ -283,7 +283,7 @@ package struct ClusterRecords: Sendable {
         case (nil, nil): claims = delta.claims
         case (let earlier?, let after?) where earlier.upTo == after:
             claims = earlier.claims
-            // The parts must not predate the first one. If this part does, it is from an older delta: start over.
+            // A part whose version vector is older than the first part's belongs to an earlier delta, so start over.
             guard RecordsDigest(heads: delta.claims).covers(RecordsDigest(heads: claims)) else {
                 partial[peer] = nil
                 return taken

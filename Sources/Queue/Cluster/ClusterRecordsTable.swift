@@ -1,7 +1,7 @@
 internal import Primitives
 
-/// Cluster records by key, with a version vector (`heads`). Every write of a disk up to its head is in the table,
-/// unless it was superseded or expired long ago.
+/// Cluster records by key, with a version vector (`heads`). The table has every write that a disk made up to that disk's time in
+/// `heads`, unless the write was superseded or expired long ago.
 struct RecordsTable: Sendable {
     /// The most writers in the version vector. When it is full, the least recent writer that has no records is evicted.
     static let maximumOrigins = 1024
@@ -173,12 +173,12 @@ struct RecordsTable: Sendable {
         return delta
     }
 
-    /// Avoids sorting a very long list: keeps only the entries with the lowest hashes, provided that they fill a part.
-    /// Returns the hash up to which the list is complete, or nil if nothing was dropped.
+    /// Shortens a very long `lacking` list before it is sorted: keeps only the entries with the lowest hashes, provided that they
+    /// fill a part. Returns the hash up to which the list is complete, or nil if nothing was dropped.
     private func nearest(
         _ lacking: inout [(place: UInt32, key: String)], after: UInt32?, filling room: Int
     ) -> UInt32? {
-        // Twice the most records that a part can hold. Hashes are uniform, so the range below selects about that many.
+        // Twice the number of records that a part can hold. Hashes are uniform, so the range below selects about `enough` entries.
         let enough = 4096
         guard lacking.count > 2 * enough else { return nil }
         let start = after.map { UInt64($0) + 1 } ?? 0

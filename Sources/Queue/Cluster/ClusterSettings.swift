@@ -7,7 +7,7 @@ package struct ClusterSettings: Sendable {
     package var incarnation: UInt64
     /// The lease duration `L` that this node's claims request. Existing promises keep their own duration.
     package var lease: Duration = .seconds(2)
-    /// The shortest lease configured before the last change. Promises made with it still need heartbeats at its faster rate.
+    /// The shortest lease that was configured earlier. Promises made with that lease still need its faster heartbeat rate.
     private var formerLease: Duration?
     /// Whether a proved process death ends a promise before it expires.
     package var isFastFailover = true

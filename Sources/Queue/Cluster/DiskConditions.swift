@@ -20,8 +20,7 @@ package struct DiskConditions: Hashable, Sendable {
 }
 
 extension ClusterNode {
-    /// Whether the disk has not yet confirmed a journal's frames, promise or tombstone. `mutating` avoids copying the
-    /// replicas.
+    /// Whether a write of frames, a promise or a tombstone is still waiting for the disk. `mutating` avoids copying the replicas.
     package mutating func isWaitingForDisk() -> Bool {
         for journal in journals.keys where journals[journal]?.isWaitingForDisk() == true { return true }
         return !burials.isEmpty
@@ -29,7 +28,7 @@ extension ClusterNode {
 }
 
 extension Message {
-    /// Whether handling this message queues disk work or, for a probe, invites a claim that would.
+    /// Whether handling this message queues disk work. A probe counts too, because a claim follows it.
     var needsDisk: Bool {
         switch self {
         case .append, .probe, .claim, .fetch: true

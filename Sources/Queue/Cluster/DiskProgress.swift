@@ -12,7 +12,7 @@ package struct ProgressMark: Hashable, Comparable, Sendable {
     }
 }
 
-/// A vote cast with a copy that an earlier process left, before all peers had checked this disk for a revert.
+/// A vote that this disk cast with a copy from before the restart, while some peers had not yet checked the disk for a revert.
 struct UncheckedVote: Hashable, Comparable, Sendable {
     var journal: JournalID
     var incarnation: UInt64
@@ -41,7 +41,7 @@ package struct DiskProgress: Hashable, Sendable {
 
     package init() {}
 
-    /// - Parameter previous: The previous incarnation. If it stored no mark (older releases do not), it gets the highest step.
+    /// - Parameter previous: The previous incarnation. If it stored no mark, as in older releases, one with step `.max` is added.
     mutating func beginRun(_ incarnation: UInt64, after previous: UInt64) {
         if previous > runs.last?.incarnation ?? 0 { runs.append(ProgressMark(incarnation: previous, step: .max)) }
         runs = runs.suffix(DiskProgress.maximumRuns - 1) + [ProgressMark(incarnation: incarnation, step: 0)]
@@ -82,9 +82,9 @@ package struct ProgressReport: Hashable, Sendable {
     /// The journals that the receiver asked about and that the sender has no frames of.
     var unknown: [JournalID] = []
 
-    /// The journals in which the sender voted after it had lost this mark, and before it knew of that revert.
+    /// The journals in which the sender voted after a revert had removed `mark` from its disk, but before it knew of the revert.
     func journalsVotedIn(after mark: ProgressMark) -> [JournalID] {
-        // Two lost marks belong to the same revert if no run lies between them. The repair of a later revert covers this one.
+        // Skip votes cast after this revert, or a later one, was repaired. Marks with no run between them belong to one revert.
         let snapshot = runs.last { $0 < mark }
         return uncheckedVotes.filter { vote in
             vote.incarnation > mark.incarnation && vote.lost < mark && runs.last { $0 < vote.lost } != snapshot

@@ -11,8 +11,8 @@ package enum DiskRequest: Sendable {
     /// Like `write`, for frames that include gaps (placeholders for compacted frames). The bytes hold only the header of each gap
     /// (`extents(of:in:at:)`). The offset is never 0.
     case writeWithGaps(JournalID, offset: UInt64, [UInt8], DiskMark)
-    /// Drops the frames that the committed checkpoint at this range makes unnecessary; answered by `.compacted`. `end` is the
-    /// copy's current end offset. Later requests do not wait for the compaction.
+    /// Drops the frames that the committed checkpoint at the byte range `checkpoint` makes unnecessary; answered by `.compacted`.
+    /// `end` is the copy's current end offset. Later requests do not wait for the compaction.
     indirect case compact(JournalID, checkpoint: Range<UInt64>, end: UInt64)
     /// Truncates the file to this length and syncs it.
     case cut(JournalID, to: UInt64, DiskMark)
@@ -30,7 +30,7 @@ package enum DiskRequest: Sendable {
     case scan(JournalID, scan: UInt64, upTo: UInt64)
     /// Renames the file to `*.damaged`, after its messages were moved to another journal.
     case setAside(JournalID)
-    /// Renames the file to `*.rescued`, from where its unfinished messages are queued again. A `cut` to 0 or a burial follows.
+    /// Renames the file to `*.rescued`, so that its unfinished messages can be queued again. A `cut` to 0 or a burial follows.
     case rescue(JournalID)
     /// Answered by `.progressStored`; only one may be in flight.
     indirect case storeProgress(DiskProgress)

@@ -22,8 +22,8 @@ package struct EpochRuns: Hashable, Sendable {
         return runs[index(endingAt: offset)].epoch
     }
 
-    /// The start of the run that contains the byte before `offset`. It is the next position to try after a mismatch
-    /// there.
+    /// The start of the run that contains the byte before `offset`. After a mismatch at `offset`, log matching retries from this
+    /// position.
     package func runStart(endingAt offset: UInt64) -> UInt64 {
         guard offset > 0, !runs.isEmpty else { return 0 }
         guard offset <= end else { return end }

@@ -16,8 +16,8 @@ package struct FrameSummary: Hashable, Sendable {
 
 /// Lists the frames in `bytes`, which begin at journal offset `offset`. Stops at the first incomplete or invalid frame.
 ///
-/// Only headers are verified. Their checksums cover the journal id and offset, so misplaced bytes never pass, while a
-/// body whose disk space was freed (all zeros) is replicated like any other.
+/// Only headers are verified. Their checksums cover the journal id and offset, so misplaced bytes are always rejected. Bodies are
+/// not verified, so that a body whose disk space was freed (all zeros) is replicated like any other.
 package func walkFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) -> [FrameSummary] {
     var frames: [FrameSummary] = []
     frames.reserveCapacity(min(64, bytes.count / FrameHeader.size))
@@ -45,8 +45,7 @@ func frameLength(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) -> 
     return header.frameLength
 }
 
-/// The replica set that an `open` or `replicas` frame names; nil for every other frame. `start` is its index in
-/// `bytes`.
+/// The replica set that an `open` or `replicas` frame names; nil for every other frame. `start` is the frame's index in `bytes`.
 func replicaSet(of frame: FrameSummary, in bytes: [UInt8], from start: Int) -> [ReplicaID]? {
     guard frame.kind == FrameKind.open.rawValue || frame.kind == FrameKind.replicas.rawValue else { return nil }
     let body = start + FrameHeader.size..<start + frame.length

@@ -25,8 +25,8 @@ package struct GossipDelta: Hashable, Sendable {
 ///
 /// As in Scuttlebutt (van Renesse et al. 2008), each node is the only writer of one map of versioned records. A digest
 /// lists the known version of each map. The reply carries the missing records, oldest first, so that a size-limited
-/// reply is still a prefix and its `version` is accurate. A node counts as alive if its version changed within the last
-/// `L`. Safety never depends on gossip.
+/// reply is still a prefix and its `version` is accurate. A node counts as alive if its version changed within the last lease
+/// (`L`). Safety never depends on gossip.
 package struct Gossip: Sendable {
     /// The most record bytes in one reply. A longer record is sent on its own.
     static let maximumDelta = 64 << 10
@@ -66,7 +66,7 @@ package struct Gossip: Sendable {
         nodes[me] = own
     }
 
-    /// Increments this node's version before each heartbeat. Peers take the change as a sign that it is alive.
+    /// Increments this node's version before each heartbeat. Peers take the change as a sign that this node is alive.
     package mutating func beat(at now: Instant) {
         nodes[me]?.version += 1
         nodes[me]?.movedAt = now
@@ -122,7 +122,7 @@ package struct Gossip: Sendable {
             .sorted { $0.node < $1.node }
     }
 
-    /// What the sender of this digest lacks.
+    /// The records that the sender of this digest lacks, up to `maximumDelta` bytes.
     package func deltas(for digest: [GossipDigest]) -> [GossipDelta] {
         var theirs: [ReplicaID: GossipDigest] = [:]
         for entry in digest { theirs[entry.node] = entry }

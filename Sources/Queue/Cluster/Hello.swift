@@ -19,7 +19,7 @@ package struct Hello: Hashable, Sendable {
     package var previousIncarnation: UInt64
     /// The sender's listening address, which peers connect to when they test whether its process is dead.
     package var address: String
-    /// The cluster versions from the sender's active one to the newest that it can read (`VersionGate`).
+    /// The range of cluster versions from the sender's active version to the newest that the sender can read (`VersionGate`).
     package var protocols: ClosedRange<UInt32>
     package var formats: ClosedRange<UInt32>
     /// The sender's system clock, without any correction (`protocol.md`, 'Time').
@@ -119,8 +119,8 @@ package struct Acquaintances: Sendable {
         case notHere
         /// The incarnation is lower than one seen before, which indicates a copied disk or a long-delayed connection.
         case olderProcess(known: UInt64)
-        /// The peer's disk does not record the last incarnation that this node saw of it, so the disk was rolled back.
-        /// Its release cannot repair that.
+        /// The peer's disk does not record the peer's last incarnation that this node saw, so the disk was rolled back. The peer
+        /// runs a release that cannot repair a rollback.
         case rolledBack(known: UInt64)
         /// Another process with the peer's disk is still connected, from a different address.
         case clone

@@ -1,8 +1,8 @@
 package import Journal
 package import Primitives
 
-/// An in-memory index of one copy of a journal: its end, the epochs that wrote it, its replica set, and whether it is
-/// retired and whole (`protocol.md`, 'Names', 'Damaged copy').
+/// An in-memory index of one copy of a journal: its end, the epochs that wrote it, its replica set, and whether it is retired or
+/// damaged (`protocol.md`, 'Names', 'Damaged copy').
 ///
 /// The frames themselves are on disk. The scan at start-up builds the index, and every write and truncation updates it.
 package struct JournalCopy: Sendable {
@@ -66,8 +66,8 @@ package struct JournalCopy: Sendable {
         }
     }
 
-    /// Indexes `count` appended bytes of one epoch without parsing them. They must contain no frame that this index
-    /// tracks.
+    /// Indexes `count` appended bytes of one epoch without parsing them. The bytes must contain no frame of a kind that this index
+    /// tracks, such as `open`, `replicas` or `retire`.
     mutating func append(count: Int, epoch: UInt64) { runs.append(count: UInt64(count), epoch: epoch) }
 
     package mutating func cut(to offset: UInt64) {

@@ -7,9 +7,9 @@ package import Primitives
 /// when a majority of the replicas hold it durably *and* the frame that ends there is of the current epoch (Raft
 /// §5.4.2).
 ///
-/// A replica's grant or renewal counts from the time when *this node sent* the request, and for less time than it binds
-/// the replica (`ClusterSettings.counted`). The lease is valid while the counted replicas are a majority. A single
-/// replica is its own majority.
+/// A replica's grant or renewal counts from the time when *this node sent* the request, and for a shorter time than the replica
+/// keeps its promise (`ClusterSettings.counted`). The lease is valid while the replicas that count are a majority. A single replica
+/// is its own majority.
 package struct JournalOwner: Sendable {
     package enum Phase: Hashable, Sendable {
         /// The first frame of the epoch is appended and not yet committed.
@@ -116,17 +116,17 @@ package struct JournalOwner: Sendable {
     package var mayChange: Bool { phase == .active && isChangeCommitted }
     package var isChangeCommitted: Bool { committed >= changedAt }
 
-    /// Whether to tell a disk to delete its copy: it is neither a replica nor joining, and the current replica set is
+    /// Whether to tell a disk to delete its copy. True if the disk is neither a replica nor joining, and the current replica set is
     /// committed.
     mutating func declaresUnwanted(_ replica: ReplicaID, at now: Instant) -> Bool {
         guard mayChange, !replicas.contains(replica), joining?.replica != replica else { return false }
-        // Keep the earliest time, because the disk goes on asking after it has deleted its copy, and would never pass `mayJoin`.
+        // Keep the earliest time. The disk asks again after deleting its copy, and each new time would make `mayJoin` wait longer.
         declaredUnwantedAt[replica] = declaredUnwantedAt[replica] ?? now
         return true
     }
 
-    /// Whether a disk may join. After it was told to delete its copy it must wait, because its acknowledgements for the
-    /// old copy may still be in flight on an older connection, and would be counted.
+    /// Whether a disk may join. A disk that was told to delete its copy must wait, because its acknowledgements for the old copy
+    /// may still be in flight on an older connection, and would be counted for the new copy.
     package func mayJoin(_ replica: ReplicaID, at now: Instant) -> Bool {
         declaredUnwantedAt[replica].map { now - $0 >= .seconds(5) } ?? true
     }

@@ -2,8 +2,8 @@ package import Primitives
 
 /// Delivery outcomes that a former owner learned after it lost the journal (`protocol.md`, 'Delivering').
 ///
-/// Every replica keeps them in memory until an owner's outcome replaces them. An owner that has not attempted the
-/// message in its own epoch commits the late outcome as its own.
+/// Every replica keeps late outcomes in memory until an owner's outcome replaces them. An owner that has not attempted to deliver
+/// the message in its own epoch commits the late outcome as its own.
 package struct LateOutcomes: Sendable {
     /// The limit for all journals together. Further outcomes are dropped, and their messages remain uncertain.
     static let maximum = 100_000

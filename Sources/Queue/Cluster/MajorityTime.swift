@@ -2,7 +2,7 @@ package import Primitives
 
 /// Finds the time that a majority of the nodes' wall clocks agree on (`protocol.md`, 'Time').
 package enum MajorityTime {
-    /// Returns `own` if it belongs to such a majority, otherwise the majority's median, and nil if there is none.
+    /// Returns `own` if it is one of a majority of clocks that agree, otherwise that majority's median; nil without a majority.
     ///
     /// - Parameters:
     ///   - peers: The clocks of the connected peers, read at the same instant as `own`.

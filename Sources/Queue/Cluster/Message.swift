@@ -67,8 +67,8 @@ package struct PulseReply: Hashable, Sendable {
     package var deltas: [GossipDelta]
     package var renewed: [JournalEpoch]
     package var lost: [Lost]
-    /// Answers renewals with epoch 0, which ask whether a copy is still needed: the receiver should delete its copies of these
-    /// journals, which the sender owns.
+    /// The journals whose copies the receiver should delete; the sender owns them. This answers renewals with epoch 0, which ask
+    /// whether a copy is still needed.
     package var unwanted: [JournalID] = []
     /// Nil from nodes before 0.3.0.
     package var progress: ProgressReport?
@@ -90,7 +90,7 @@ package struct Append: Hashable, Sendable {
     package var bytes: [UInt8]
 }
 
-/// Everything up to `end` is on the replica's disk and equal to the owner's.
+/// Acknowledges that the replica's copy is synced to its disk up to `end`, and matches the owner's copy that far.
 package struct Durable: Hashable, Sendable {
     package var journal: JournalID
     package var epoch: UInt64

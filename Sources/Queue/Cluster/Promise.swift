@@ -1,7 +1,7 @@
 package import Primitives
 
-/// A replica's stored grant of an epoch to a node. It rejects all lower epochs from then on (`protocol.md`, 'What a
-/// replica keeps').
+/// A replica's stored grant of an epoch to a node. From then on the replica rejects all lower epochs (`protocol.md`,
+/// 'What a replica keeps').
 package struct Promise: Hashable, Sendable {
     package var epoch: UInt64
     package var owner: ReplicaID

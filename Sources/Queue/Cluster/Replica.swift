@@ -35,8 +35,8 @@ package struct Replica: Sendable {
 
     package let journal: JournalID
     let me: ReplicaID
-    /// When this replica was loaded or created. Expiry times do not survive a restart, so a stored promise binds for a
-    /// full lease from then.
+    /// When this replica was loaded or created. Expiry times do not survive a restart, so a stored promise stays in force for a
+    /// full lease from this time.
     let upSince: Instant
     package internal(set) var copy: JournalCopy
     package internal(set) var promise: Promise?
@@ -46,8 +46,8 @@ package struct Replica: Sendable {
     var role = Role.follower
     /// The known commit offset. It never exceeds the end of this copy.
     package internal(set) var committed: UInt64 = 0
-    /// The commit offset as of the last time that this copy had caught up with the owner's end. If the owner had by then cancelled
-    /// a message accepted below this offset, the cancelling frame is in this copy too.
+    /// The commit offset as of the last time that this copy had all of the owner's frames. Unlike `committed`, it guarantees that
+    /// this copy also has every `cancel` frame that the owner had written by then for a message accepted below the offset.
     package internal(set) var settled: UInt64 = 0
     var abandonedDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, as of the start of the last claim.
@@ -71,8 +71,8 @@ package struct Replica: Sendable {
     var highestSeen: UInt64 = 0
     /// The last release that this process received. It is cleared when the releasing owner is proved dead.
     var lastRelease: (epoch: UInt64, owner: ReplicaID)?
-    /// A `Release` of an epoch that this node never promised, because it was down. If this node takes the journal over, it must
-    /// still wait for the former owner's late outcomes.
+    /// A `Release` of an epoch that this node never promised, because this node was down. If this node takes the journal over, it
+    /// must still wait for the former owner's late outcomes.
     var unpromisedRelease: (epoch: UInt64, owner: ReplicaID)?
     /// The replica that should claim first when this epoch is released.
     var nominee: (epoch: UInt64, successor: ReplicaID)?

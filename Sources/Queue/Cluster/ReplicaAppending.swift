@@ -18,7 +18,7 @@ extension Replica {
         if append.epoch > promisedEpoch || promise?.owner != sender { follow(append, sender, &turn) }
         ownerIncarnation = incarnation
         appendedAt = turn.now
-        // If this node is still the owner here, the epoch has two owners.
+        // `follow` steps down from a lower epoch. If this node still owns the journal, the sender owns the same epoch.
         if case .owning = role {
             return turn.ask(.stop("journal \(journal): epoch \(append.epoch) has two owners"))
         }
@@ -53,8 +53,8 @@ extension Replica {
         return frames.storedLength == bytes.count
     }
 
-    /// Promises the append's epoch to its sender. The promise blocks other claims only once renewed, as only then does it count
-    /// towards the sender's lease. It also blocks them for one lease after `upSince`, because a revert may have lost a renewal.
+    /// Promises the append's epoch to its sender. Only a renewal makes the promise count towards the sender's lease and block other
+    /// claims. Within one lease of `upSince` the promise blocks claims anyway, because a revert may have lost a renewal.
     private mutating func follow(_ append: Append, _ sender: ReplicaID, _ turn: inout ClusterTurn) {
         stepDown(.fenced(by: append.epoch), &turn)
         let followed = Promise(epoch: append.epoch, owner: sender, lease: append.lease)

@@ -9,7 +9,7 @@ extension Replica {
     mutating func startClaim(probesFirst: Bool = true, _ turn: inout ClusterTurn) {
         guard case .follower = role, replicas.contains(me) else { return }
         let members = members
-        // The excluded disks may have promised higher epochs to each other, so choose an epoch far above any of those.
+        // Disks left out of `members` may have promised higher epochs to each other, so choose an epoch far above those.
         let epoch = max(promisedEpoch, highestSeen) + (members.count < replicas.count ? 1 << 20 : 1)
         guard case .grant = verdict(on: epoch, for: me, turn) else { return }
         if turn.settings.has(.resumeEpoch), promise?.owner == me, promiseState == .ended(at: upSince) {
@@ -125,10 +125,10 @@ extension Replica {
         guard case .claiming(var claim) = role, case .asking = claim.stage else { return }
         guard isGranted(claim, by: claim.replicas, turn) else { return askWitnesses(&turn) }
         if !copy.isWhole, !turn.settings.has(.revertedJournalRevived) {
-            // Until a journal is buried, any majority of undamaged copies has its committed frames, so cannot be all empty.
+            // Until burial, any majority of undamaged copies has the committed frames, so an empty majority proves a burial.
             let (empty, half) = (replicas.compactMap { claim.grants[$0] }.filter { $0.end == 0 }, replicas.count / 2)
             if empty.count(where: \.isWhole) > half { return markObsolete(rescuing: false, &turn) }
-            // Half of an even set overlaps every majority too, unless the journal has moved on to other replicas.
+            // Exactly half of an even-sized set also overlaps every majority, unless the replica set has since changed.
             let isLastCopy = claim.grants.merging(claim.witnessed) { grant, _ in grant }
                 .allSatisfy { $0.key == me || $0.value.end == 0 }
             if isReverted, empty.count > half || isLastCopy && empty.count * 2 == replicas.count {
@@ -154,8 +154,8 @@ extension Replica {
         return claim.isGranted(byHalf: set, witnesses: witnesses)
     }
 
-    /// The most recently removed member, if it still has a whole copy. It must then grant the claim too, because it and the lost
-    /// half would be a majority of the previous replica set (`protocol.md`, 'Lost half').
+    /// The most recently removed member, if it still has an undamaged copy. That member must grant the claim too, because it and
+    /// the lost half would be a majority of the previous replica set (`protocol.md`, 'Lost half').
     private func memberToRestore(_ claim: Claim, _ turn: ClusterTurn) -> ReplicaID? {
         guard !lostHalf.isEmpty, !turn.settings.has(.halfWithoutRemoved), let removed = copy.lastRemoved,
             (claim.grants[removed] ?? claim.witnessed[removed])?.isWhole == true
@@ -163,15 +163,15 @@ extension Replica {
         return removed
     }
 
-    /// The other nodes outside the replica set. They may have been added to it by frames that damaged copies have lost. A journal
-    /// that was opened with one replica has no witnesses, because its set never changes.
+    /// The other nodes that are outside the known replica set. Frames that the damaged copies have lost may have added these nodes
+    /// to the set. A journal that was opened with one replica has no witnesses, because its set never changes.
     private var witnesses: [ReplicaID]? {
         guard abandonedDisks.isEmpty, replicas.count > 1 || copy.isSetShrunk else { return [] }
         return presentNodes?.filter { !members.contains($0) }
     }
 
-    /// Probes the witnesses when all members have granted, but are only half of the set or have too few whole copies. The witnesses
-    /// must confirm that they know of no other replica set.
+    /// Probes the witnesses when every member has granted, but the members are only half of the set or have too few undamaged
+    /// copies. The witnesses must confirm that they know of no other replica set.
     private mutating func askWitnesses(_ turn: inout ClusterTurn) {
         if case .claiming(let claim) = role, let removed = memberToRestore(claim, turn) { ask([removed], &turn) }
         guard case .claiming(var claim) = role, claim.witnessesAskedAt == nil, claim.isGranted(byAll: members),
@@ -262,7 +262,7 @@ extension Replica {
         turn.effects.append(.won(journal, epoch: claim.epoch, isEmpty: copy.isEmpty, from: predecessor))
     }
 
-    /// The grants' lease has expired. With slow disks a new claim would be just as late, so keep this one and await renewals.
+    /// Waits for renewals when the grants' lease has expired because of slow disks, since a new claim would be just as late.
     private mutating func awaitRenewals(_ claim: Claim, _ turn: inout ClusterTurn) {
         guard turn.settings.disks.longestWait > .zero else { return giveUp(&turn) }
         var claim = claim

@@ -15,7 +15,7 @@ extension Replica {
         guard let promise else { return .grant }
         let isHigher = turn.settings.has(.epochTwice) ? epoch >= promise.epoch : epoch > promise.epoch
         guard isHigher else { return .refuse(expiresIn: .zero) }
-        // The node that holds the promise may always claim a higher epoch, as it does after a fast restart.
+        // The node that received the promise may always claim a higher epoch, as it does after a fast restart.
         if promise.owner == claimant || turn.settings.has(.fastRestartAnyone) { return .grant }
         if promise.owner == me {
             guard let owner, owner.holdsLease(for: .zero, at: turn.now), !turn.settings.has(.grantWhileOwnLease) else {

@@ -2,8 +2,8 @@ package import Primitives
 
 /// Replaces this disk's copy of a retired journal (`protocol.md`, 'Retire').
 ///
-/// Its holder sends `Bury` to every disk that was ever in `R(J)`, and deletes the tombstone when all have answered
-/// `Buried` or were forgotten by the operator. Until then, it answers any claim of the journal with `Buried`.
+/// The node that holds a tombstone sends `Bury` to every disk that was ever in the replica set `R(J)`. It deletes the tombstone
+/// when all have answered `Buried` or were forgotten by the operator. Until then, it answers any claim with `Buried`.
 package struct Tombstone: Hashable, Sendable {
     package let journal: JournalID
     package let disks: Set<ReplicaID>

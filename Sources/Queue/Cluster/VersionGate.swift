@@ -17,8 +17,8 @@ package struct VersionGate: Hashable, Sendable {
     package let readable: ClosedRange<UInt32>
     package private(set) var marked: UInt32
     package private(set) var active: UInt32
-    /// True if this disk was created empty and has met only peers whose disks were too. Such a new cluster chooses its first
-    /// version without `baton cluster finalize`. The flag is cleared when that version becomes active.
+    /// True if this disk was created empty, and so were the disks of all peers that it has met. Such a new cluster chooses its
+    /// first version without `baton cluster finalize`. The flag is cleared when that version becomes active.
     package var isNewCluster: Bool
 
     /// - Parameter marked: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.

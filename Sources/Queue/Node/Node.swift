@@ -173,8 +173,8 @@ package struct Node: ~Copyable, Sendable {
         }
     }
 
-    /// The latest time for the next `.tick`. Like every query that runs in each turn it is `mutating`, because a
-    /// non-mutating call would copy the replica state.
+    /// When the host must send the next `.tick`, at the latest. Like every query that runs in each turn, this is `mutating`,
+    /// because a non-mutating call would copy the replica state.
     package mutating func nextDeadline() -> Instant? {
         var next: Instant?
         func consider(_ at: Instant?) {
@@ -199,7 +199,7 @@ package struct Node: ~Copyable, Sendable {
             consider(outbound.lanes[index].retriesPausedUntil)
             if outbound.lanes[index].isPaused { consider(present.instant) }
             if outbound.lanes[index].hasReady() { consider(router.health[index].holdOpeningUntil) }
-            // An overdue paced job is waiting for a connection, so it needs no deadline.
+            // A rate-limited job whose wait has already ended is waiting for a connection, so it needs no deadline.
             if let at = outbound.lanes[index].nextPaced(), at > present.instant { consider(at) }
             // Connections are reused from the end of the list, so the first has been idle longest.
             if let longest = outbound.lanes[index].idle.first, outbound.connections.contains(longest.key) {

@@ -15,7 +15,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var lease = Duration.seconds(2)
     /// Whether a replica ends its promise to an owner as soon as the owner's process is proved dead, without waiting for the lease.
     package var isFastFailover = true
-    /// A node that is silent for longer is replaced in the replica sets, if a replacement is available.
+    /// A node that is silent for longer than this is replaced in the replica sets, if a replacement is available.
     package var healAfter = Duration.minutes(15)
     /// The bytes per second that each node copies to replace lost replicas.
     package var healRate = ByteCount.mebibytes(50)
@@ -41,7 +41,7 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var replyRules: ReplyRulesFile?
     package var suppressions = SuppressionSettings()
     package var senderReputation = SenderReputationSettings(.off)
-    /// Applied to the recipients of delivery reports. Queued mail to recipients that it does not permit is held.
+    /// The policy for the recipients of delivery reports. It also holds queued mail to recipients that it does not permit.
     package var recipients = RecipientPolicy()
     /// The DKIM keys that sign this node's bounces and warnings.
     package var domainKeys = DomainKeys()
@@ -53,9 +53,9 @@ package struct NodeConfiguration: Hashable, Sendable {
     package var compaction = CompactionSettings()
     /// Beyond this many queued messages, new mail gets 452, because every replica keeps the index in memory.
     package var maximumQueuedMessages = 1_000_000
-    /// The most appended bytes that may wait for the disk before new mail gets 451. Safety does not depend on it.
+    /// The most appended bytes that may wait for the disk before new mail gets 451. This limit is not needed for safety.
     package var maximumBacklog = ByteCount.mebibytes(64)
-    /// Up to this many nodes, telling every node an idempotency key takes no more messages than lookups would.
+    /// Up to this cluster size, idempotency keys are sent to every node, which takes no more messages than lookups would.
     package var largestClusterWithoutKeyLookups = 9
     /// The safety checks that are disabled. Always empty outside tests.
     package var mutations: Set<Mutation> = []

@@ -82,7 +82,7 @@ package final class Transaction: Sendable {
     }
 
     /// A copy of the transaction with a tagged reverse-path, so that failures are reported to Baton. `NOTIFY=NEVER` becomes
-    /// `NOTIFY=FAILURE`, because Baton needs the reports; it honours the sender's `NEVER` itself.
+    /// `NOTIFY=FAILURE`, because Baton needs the reports; Baton then honours the sender's `NEVER` itself.
     package func sent(by sender: Address) -> Transaction {
         var request = request
         request.reversePath = sender
@@ -98,7 +98,7 @@ package final class Transaction: Sendable {
 /// The location of a message's content (added header fields first) in its journal, in dot-stuffed wire form.
 package struct ContentReference: Sendable {
     package var journal: JournalID
-    /// The bytes of the journal from `frameOffset` on that contain the accept frame, if they are still in memory.
+    /// A cached part of the journal that starts at `frameOffset` and contains the accept frame; nil if it is no longer in memory.
     package var frame: [UInt8]?
     package var frameOffset: UInt64
     /// The content's byte ranges in the journal, in order. Those inside `frame` need no disk read.
@@ -119,14 +119,14 @@ package enum Note: Sendable {
     case upstreamUp(String)
     /// The upstream accepts connections, but has rejected many transactions in a row.
     case upstreamRefusing(String, reply: String)
-    /// For this period, the described mail uses other upstreams because this one has failed it.
+    /// For this period, the mail described by `mail` uses other upstreams, because it failed too often at this one.
     indirect case upstreamEjected(String, mail: String, period: Duration, reply: String)
     /// A mailbox provider blocks this upstream. Except for probes, mail to the provider uses other upstreams.
     indirect case upstreamBlocked(String, provider: String, reply: String)
     /// After a block, the upstream has regained this percentage of its share of mail to the provider.
     case upstreamReturning(String, provider: String, percent: Int)
     case upstreamUnblocked(String, provider: String)
-    /// The upstream's reports are overdue, or no longer are.
+    /// The upstream's delivery reports have become overdue (`isSilent`), or are arriving again.
     case upstreamSilent(String, isSilent: Bool)
     /// A recipient that this upstream had accepted is queued again.
     indirect case resent(CommandRecord, to: Address, upstream: String)
@@ -223,7 +223,7 @@ package enum Note: Sendable {
         package let journal: JournalID?
         /// The SMTP user or API key that submitted the message.
         package let user: String
-        /// Without a user: the address and port of the client.
+        /// The client's address and port; empty if the client authenticated as a user.
         package let client: String
 
         init(

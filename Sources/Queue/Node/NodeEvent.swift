@@ -44,8 +44,8 @@ package struct ConnectionFacts: Hashable, Sendable {
     }
 }
 
-/// An input to `Node.handle`, which takes it with a time that was read after the event occurred. Large cases are
-/// `indirect` to keep the enum small.
+/// An input to `Node.handle`. The time passed with it must be read after the event occurred. Large cases are `indirect` to keep the
+/// enum small.
 package enum NodeEvent: Sendable {
     // Peers and the disk.
     /// A peer's message, a change of a peer connection, or a completed journal operation (`.stored`, `.read`). The
@@ -97,7 +97,7 @@ package enum NodeEvent: Sendable {
     case connectionSilent(ConnectionID)
     /// The upstream has taken another piece of a large message, or answered part of a long list of recipients.
     case transactionProgressed(ConnectionID)
-    /// The access token of the connection's login is about to expire, so it must take no further message.
+    /// The access token of the connection's login is about to expire, so the connection must take no further message.
     case connectionExpired(ConnectionID)
 
     /// Reading from a journal failed. The id is that of the message whose content was being read, if any.
@@ -119,8 +119,8 @@ package enum NodeEvent: Sendable {
     indirect case record(Ticket, key: String, value: [UInt8]?, expiry: WallTime?)
     /// Writes several cluster records, either all or none. `by` names the operator for the log.
     case records(Ticket, [RecordWrite], by: String)
-    /// Drop the messages that are finished now from the journals without the usual delay. Only a journal's owner can start this,
-    /// so every node should get the event. `Node.isCompactionPending` tells when a node's disk is done.
+    /// Drop all currently finished messages from the journals without the usual delay. Only a journal's owner can start this, so
+    /// every node should get the event. `Node.isCompactionPending` is false once a node's own disk is compacted.
     case compactJournals
     /// Like `compactJournals`, but only for the journals that this node owns. Sent on behalf of a peer that waits for
     /// their checkpoints.

@@ -54,7 +54,7 @@ package struct ClientBook: Sendable {
     }
 
     private struct Count: Hashable {
-        /// The sequence number of the wall-clock period that `present` counts. `before` counts the period before it.
+        /// The sequence number of the wall-clock period whose usage is in `present`. `before` holds the previous period's usage.
         var number: Int64 = 0
         var present: UInt32 = 0
         var before: UInt32 = 0
@@ -164,7 +164,7 @@ package struct ClientBook: Sendable {
         return counts.count < ClientBook.maximumCounts
     }
 
-    /// Marks a counter for publishing once it reaches this node's equal share of a quarter of the limit.
+    /// Marks a counter for publishing once it reaches a quarter of the limit, divided by the number of nodes.
     private mutating func consider(_ key: Key, part: Double) {
         // Assume at least three nodes: none are known before the first heartbeat, and early connections may stay open.
         guard part * Double(4 * max(nodes, 3)) >= 1 else { return }

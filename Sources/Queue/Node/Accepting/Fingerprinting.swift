@@ -3,8 +3,8 @@ package import Journal
 package import SMTP
 
 extension Fingerprint {
-    /// The fingerprint of a message that has its own Message-ID and Date. Without them, two identical messages, such as
-    /// two alarms, cannot be told from one message that was sent twice.
+    /// The fingerprint of a message whose client supplied Message-ID and Date. Without those fields, two identical messages, such
+    /// as two alarms, cannot be told from one message that was sent twice.
     ///
     /// - Parameters:
     ///   - size: The size in bytes, as the SIZE extension defines it.

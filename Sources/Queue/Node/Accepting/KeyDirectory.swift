@@ -30,7 +30,7 @@ struct KeyDirectory: Sendable {
     func homes(ofHash hash: UInt64) -> [ReplicaID] { homes[Int(hash % UInt64(homes.count))] }
 }
 
-/// The other nodes that have to know an idempotency key.
+/// The other nodes that must be told about an idempotency key.
 package struct KeyHolders: Sendable {
     /// The key's home nodes, which other nodes query for it.
     package let homes: [ReplicaID]

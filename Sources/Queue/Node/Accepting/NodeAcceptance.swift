@@ -177,7 +177,7 @@ extension Node {
         _ effects: inout [NodeEffect]
     ) throws(EncodingTooLong) -> MessageKey {
         let id = arriving.journal
-        // Added header fields are written last, but are the first piece of the content. They get a frame even if empty.
+        // The added header fields are written last but form the start of the content. They get a frame even if there are none.
         var pieces: [ContentPiece] = []
         for start in stride(from: 0, to: max(1, prefix.count), by: Node.inlineLimit) {
             let bytes = Array(prefix[start...].prefix(Node.inlineLimit))

@@ -4,8 +4,8 @@ internal import Primitives
 
 /// Tracks the exchange of recent accepts after a peer has disconnected.
 struct LostPeer: Sendable {
-    /// New mail waits until this time for the other nodes' reports. Nil if mail need not wait, as when only other nodes
-    /// lost the peer.
+    /// New mail waits until this time for the other nodes' reports. Nil if mail need not wait, for example because only other nodes
+    /// lost their connection to the peer.
     var deadline: Instant?
     /// When this entry expires.
     var end: Instant
@@ -40,8 +40,8 @@ extension Node {
         reportAcceptsOfLost(peer, now, &effects)
     }
 
-    /// Reports a lost peer's last accepts to each node once. This includes any node that has sent a report itself, because just
-    /// after a start its gossip may not yet show that it supports this exchange.
+    /// Reports a lost peer's last accepts to each node once. That includes any node that has sent a report itself, because a node
+    /// that has just started may not yet have announced by gossip that it supports this exchange.
     private mutating func reportAcceptsOfLost(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let lost = inbound.repeats.lostPeers[peer], !cluster.isConnected(peer) else { return }
         let others = lost.heardFrom.union(acceptReportPeers).subtracting(lost.told).subtracting([peer])
@@ -54,8 +54,8 @@ extension Node {
         send(acceptReportPeers.filter { $0 != peer }, of: lastAccepts(of: peer, now), by: peer, &effects)
     }
 
-    /// Reports the last accepts of a journal that this node has lost. Their clients get 451, but the next owner may
-    /// have the messages.
+    /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
+    /// journal's next owner may have their messages.
     mutating func reportLastAccepts(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         let last = inbound.repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { $0.journal == id }
         guard !last.isEmpty else { return }

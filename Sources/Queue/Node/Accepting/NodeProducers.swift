@@ -45,7 +45,7 @@ struct Producer: Sendable {
     var window: [MessageKey] = []
 }
 
-/// Journals that a producer, such as a broadcast, fills with its messages exactly once (`queue.md`, 'Producers').
+/// Journals that a producer, such as a broadcast, fills. Each message is produced exactly once (`queue.md`, 'Producers').
 extension Node {
     package mutating func allotJournalID(at now: Now) -> JournalID { JournalID(identifiers.next(at: now.wall)) }
 
@@ -71,7 +71,7 @@ extension Node {
 
     package func unfinishedMessages(in id: JournalID) -> [MessageID] { unfinished(in: id).map { queue[$0].id } }
 
-    /// The cursor is known only once the whole journal has been read, and final only once the takeover is committed.
+    /// Requires a fully read journal, so that the cursor is known, and a committed takeover, so that the cursor is final.
     private func mayProduce(into id: JournalID) -> Bool {
         state == .serving && journals.hasProducer(id) && isActive(id) && !journals.isScanned(id)
             && !egress.isPaused(id)

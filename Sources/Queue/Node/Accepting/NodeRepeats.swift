@@ -57,8 +57,8 @@ extension Node {
         inbound.repeats.accepts.cut(id, to: end)
     }
 
-    /// Expects resubmissions of the mail that silent peers accepted: they may be dead, and their clients sent
-    /// elsewhere.
+    /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
+    /// redirected to other nodes.
     mutating func doubtSilentPeers(_ now: Now, _ effects: inout [NodeEffect]) {
         for peer in inbound.repeats.accepts.trusted where peer != configuration.replica {
             let silence = cluster.gossip.silence(of: peer, at: now.instant)
@@ -70,8 +70,8 @@ extension Node {
 
     // MARK: Answering
 
-    /// Returns true if the submission may repeat an accepted message. It is then answered with the original's id, or
-    /// waits until the original's fate is known.
+    /// Returns true if the submission may repeat an accepted message. The submission is then answered with the original's id, or
+    /// waits until it is known whether the original was committed.
     mutating func isRepeated(
         _ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {

@@ -4,10 +4,10 @@ internal import Primitives
 
 /// The fingerprints of recently accepted messages, used to recognise resubmissions.
 ///
-/// A client whose connection broke after the final dot cannot know whether its message was accepted (RFC 1047). So each
-/// replica of a journal remembers the accepts of the last seconds. They become *doubted* when their 250 may have been
-/// lost: the accepting process disconnected, fell silent or lost the journal. A doubted accept *counts* for 15 minutes,
-/// during which a resubmission is answered with the original id. Accepts with an idempotency key always count.
+/// A client whose connection broke after the final dot cannot know whether its message was accepted (RFC 1047). So each replica of
+/// a journal remembers the last few seconds of accepts. An accept becomes *doubted* when its 250 may have been lost: the accepting
+/// process disconnected, fell silent or lost the journal. A doubted accept *counts* for 15 minutes, which means that a resubmission
+/// is answered with the original id. Accepts with an idempotency key always count.
 struct RecentAccepts: Sendable {
     struct Entry: Sendable {
         let fingerprint: Fingerprint
@@ -22,7 +22,7 @@ struct RecentAccepts: Sendable {
     /// A client receives its 250 within this time of the accept, or never.
     static let lastSeconds = Duration.seconds(10)
     static let memory = Duration.minutes(15)
-    /// Bounds each accepting node's list of undoubted entries and, separately, `counting`. The oldest entries are dropped first.
+    /// The most entries in `counting`, and in each accepting node's list of undoubted accepts. The oldest are dropped first.
     static let limit = 100_000
 
     private struct Accepter: Sendable {
@@ -62,7 +62,7 @@ struct RecentAccepts: Sendable {
         return entry
     }
 
-    /// The matching entries that count and are at most `age` old, in the order in which they began to count.
+    /// The matching accepts that count (resubmissions are recognised) and are at most `age` old, in the order of `count` calls.
     func counted(_ age: Duration, at now: Instant, where isMeant: (Entry) -> Bool) -> [Entry] {
         (0..<order.count).compactMap { index in
             let entry = order[index]
@@ -131,8 +131,8 @@ struct RecentAccepts: Sendable {
 
     // MARK: Forgetting
 
-    /// Forgets the accepts beyond the offset at which this node's copy was truncated. Those known to be committed stay,
-    /// because a copy is also truncated before it is replaced.
+    /// Forgets the accepts beyond the offset at which this node's copy was truncated. Accepts known to be committed are kept,
+    /// because a copy may be truncated only in order to be replaced.
     mutating func cut(_ journal: JournalID, to end: UInt64) {
         forget { $0.journal == journal && $0.end > end && !$0.isKnownCommitted }
     }

@@ -119,7 +119,7 @@ struct DomainLines: Sendable {
         forgetIfUnused(line)
     }
 
-    /// Handles a refused connection. If the domain has others, open or opening, limits it to those and returns true.
+    /// Handles a refused connection. If the domain has others open or opening, makes their number its limit and returns true.
     mutating func refusedMore(_ line: DomainKey) -> Bool {
         guard lines.contains(line), lines[line].open > 0 else { return false }
         lines[line].limit = lines[line].open
@@ -163,7 +163,7 @@ struct DomainLines: Sendable {
 
     var hasProbeDomains: Bool { !reached.isEmpty || !wanted.isEmpty }
 
-    /// The next domain to probe, alternating between awaited and recently reached ones.
+    /// The next domain to probe, alternating between domains that mail waits for and domains that were recently reached.
     mutating func nextProbeDomain() -> DirectDomain? {
         isWantedNext.toggle()
         if isWantedNext || reached.isEmpty, let domain = wanted.popFirst() {

@@ -7,9 +7,9 @@ internal import SMTP
 struct KnownRecipients: Sendable {
     enum State: UInt8, Sendable {
         case accepted
-        /// Rejected as unknown since it last accepted mail.
+        /// The address was rejected as unknown after it last accepted mail.
         case rejected
-        /// Accepted once after a rejection. A relay accepts any address, so this does not prove that it works again.
+        /// Accepted once after a rejection. A relay accepts any address, so one acceptance does not prove that the address works.
         case reaccepted
     }
 
@@ -46,7 +46,7 @@ struct KnownRecipients: Sendable {
 
     /// Records a rejection. Returns the previous state, or nil if the address is not known to have worked.
     ///
-    /// - Parameter submitted: For an asynchronous bounce, its message's submission time. Only deliveries before it count.
+    /// - Parameter submitted: For an asynchronous bounce, when the bounced message was submitted. Only earlier deliveries count.
     mutating func rejected(_ address: Address, submitted: WallTime?, at now: WallTime) -> State? {
         let place = Place(address.bytes)
         guard let slot = find(place) else { return nil }

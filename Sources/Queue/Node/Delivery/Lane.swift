@@ -14,7 +14,7 @@ struct Lane: ~Copyable, Sendable {
         case fresh
         case reserved
         case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
-        /// The job is in its domain's line, and may also be queued under `turn` to trigger a new connection.
+        /// The job is in its domain's queue (`DomainLines`). It may also be in `first` or `retries`, to trigger a new connection.
         case domain(DomainKey, PriorityQueue<JobKey>.Handle, turn: PriorityQueue<JobKey>.Handle, isRetry: Bool)
     }
 
@@ -33,15 +33,15 @@ struct Lane: ~Copyable, Sendable {
     private(set) var upstream: Upstream
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
     var recipientLimit = Int.max
-    /// Whether MAIL must name a sender for reports, because the upstream is configured or known to refuse the null
+    /// Whether reports must be sent with a non-null MAIL FROM, because the upstream is configured or known to refuse the null
     /// reverse-path.
     var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
     var refusedCount = Int.max
-    /// The number of jobs dequeued since the last tick that could not be sent. At `QueueReview.perTurn` the lane pauses until the
-    /// next tick, because the whole queue may be affected.
+    /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.perTurn`, the
+    /// lane pauses until the next tick, because the rest of the queue may be just as unsendable.
     var takenBack = 0
-    /// The last time that mail was postponed because a daily limit here was reached, and its provider.
+    /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
     var lackedQuota: (provider: ProviderID, at: Instant)?
     var isPaused: Bool { takenBack >= QueueReview.perTurn }
     /// Non-nil with direct delivery. `first` and `retries` then only decide which domain gets the next new connection.
@@ -184,7 +184,7 @@ struct Lane: ~Copyable, Sendable {
         return .domain(line, place, turn: turn, isRetry: isRetry)
     }
 
-    /// The next job for a connection. `allowed` is the current connection limit, from which the retries' share follows.
+    /// The next job for a connection. `allowed` is the current connection limit, of which retries may use `retryShare`.
     mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
         if isFresh, let job = fresh.popFirst() { return job }
         if retries.isEmpty || retriesPausedUntil != nil { return first.popFirst() }
@@ -276,7 +276,7 @@ struct Lane: ~Copyable, Sendable {
         if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }
     }
 
-    /// Ends all waits for limits, because they may have changed.
+    /// Makes all jobs that wait for limits due for another check, because the limits may have changed.
     mutating func askLimits(at now: Instant) {
         for index in paced.indices { paced[index].until = now }
     }

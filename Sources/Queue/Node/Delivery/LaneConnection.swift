@@ -90,7 +90,7 @@ extension LaneConnection {
                 return Reply(550, 5, 7, 10, "Encryption needed, and the next server's certificate is not verified")
             }
         }
-        // This applies only to connections that cannot convert content to 7 bits. Those of `Relay` can.
+        // This check applies only to connections that cannot convert content to 7 bits. The connections that `Relay` makes can.
         if message.isEightBit, !capabilities.eightBitMIME {
             return Reply(550, 5, 6, 3, "The next server does not support 8-bit mail (8BITMIME)")
         }
@@ -102,7 +102,7 @@ extension LaneConnection {
 }
 
 extension Message {
-    /// Whether upstreams that could not carry this job may do so once it is converted to ASCII.
+    /// Whether upstreams that could not carry this job may be able to once the message is converted to ASCII.
     func gainsByDowngrade(_ job: Job) -> Bool {
         job.lacking != 0 && needsSMTPUTF8(for: job.recipients) && hasASCIIEnvelope(for: job.recipients)
     }

@@ -7,7 +7,7 @@ internal import SMTP
 /// Each rejection lowers the connection limit by one, and the message is retried at once on another connection; `UpstreamHealth`
 /// raises the limit slowly. If a node's only connection is rejected, other nodes or programs hold all slots, so retries back off.
 extension Node {
-    /// Bounds the repeats of one job and the consecutive pauses of one lane (about a minute). Then `delivery.retry` applies.
+    /// Limits one job's immediate retries and one lane's consecutive pauses (about a minute). After that, `delivery.retry` applies.
     private static let maximumConcurrencyRetries: UInt8 = 20
     private static let shortestPause = Duration.milliseconds(100)
     private static let longestPause = Duration.seconds(4)
@@ -49,7 +49,7 @@ extension Node {
         if outbound.lanes[lane].idle.contains(id) { close(id, now, &effects) }
     }
 
-    /// Returns false if the job should not wait here: another upstream is usable, or pauses have not helped.
+    /// Pauses the lane's retries. Returns false, without pausing, if another upstream is usable or earlier pauses have not helped.
     private mutating func pauseRetries(for key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         let job = queue.jobs[key]
         let pauses = outbound.lanes[lane].retryPauses

@@ -68,14 +68,14 @@ extension Node {
             return pump(lane, now, &effects)
         }
         if let job = connection.openedFor { sourceFailed(for: job) }
-        // If other connections are open, treat this failure as the upstream's connection limit, but only if it replied or was
-        // recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
+        // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
+        // was recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
         let working = outbound.lanes[lane].open - outbound.lanes[lane].connecting
         let isAlive = failure.reply != nil || router.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.health[lane].condition == .up {
             router.health[lane].refusedMore(than: working, at: now.instant)
         } else {
-            // A permanent rejection before MAIL, or a failed login, means that access is denied. It is probed less
+            // A permanent rejection before MAIL, or a failed login, means that access is denied. Such an upstream is probed less
             // often.
             let isRefusal = failure.reply.map {
                 $0.isPermanent && against != .concurrency || against?.deniesAccess == true
@@ -86,8 +86,8 @@ extension Node {
         }
     }
 
-    /// Marks the upstream as down when packets go unacknowledged: if all permitted connections hang, no new one can fail and
-    /// reveal the outage. Does nothing if the upstream responds on other connections, or with direct delivery.
+    /// Marks the upstream as down when packets go unacknowledged. If all permitted connections hang, no new connection is opened
+    /// whose failure would reveal the outage. Does nothing if the upstream responds on other connections, or with direct delivery.
     mutating func connectionSilent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let connection = outbound.connection(id), connection.domain == nil else { return }
         let lane = connection.lane
@@ -110,8 +110,8 @@ extension Node {
         return present.instant - contact < outbound.lanes[lane].upstream.timeouts.connect / 2
     }
 
-    /// Counts this node's connections against the cluster's limit. Those that hang in a black hole do not count: they would
-    /// keep the nodes that reach the upstream from connecting.
+    /// Counts this node's connections against the cluster's limit. Connections that hang because packets are dropped do not count:
+    /// they would use up the limit and block the nodes that can reach the upstream.
     mutating func reportConnections(_ lane: Int) {
         let areHanging = router.health[lane].failingStage == .connect && !hasRecentContact(lane)
         router.limits.connectionsChanged(

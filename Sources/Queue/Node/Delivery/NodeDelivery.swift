@@ -11,21 +11,21 @@ extension Node {
 
     /// The most jobs that one call of `hand` moves to the retry queue.
     private static let maximumMovedToRetries = 1000
-    /// The remainder of a split job is divided into jobs of at most this many transactions, because each split copies
-    /// the rest.
+    /// The remainder of a split job is divided into jobs of at most this many transactions, because each later split copies all of
+    /// a job's remaining recipients.
     private static let transactionsPerJob = 32
 
     /// Assigns ready jobs to connections: first to idle ones, then by opening new ones, then by pipelining.
     mutating func pump(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .serving else { return }
-        // Call this even if the lane is paused: it clears an expired hold, which would otherwise stay the next
+        // Call `isOpen` even if the lane is paused: it clears an expired hold, which would otherwise remain the node's next
         // deadline.
         let health = router.isOpen(lane, at: now.instant)
         guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
         releasePaced(lane, now)
         let lent = router.limits.connections(upstream: lane, at: now.instant)
-        // Close connections beyond this node's share of the cluster's limit. Let a new one send a message first: with a slow
-        // greeting, the share may pass to another node before the connection is ready, and no node would ever deliver.
+        // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
+        // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
         while outbound.lanes[lane].open > lent, let spare = outbound.lanes[lane].idle.first {
             if outbound.connection(spare)?.used == 0 {
                 outbound.lanes[lane].idle.removeFirst()
@@ -59,7 +59,7 @@ extension Node {
                 open(lane, job: job, now, &effects)
             }
         }
-        // Surplus connections are closed between transactions, which pipelining would prevent.
+        // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
         guard (allowed...lent).contains(outbound.lanes[lane].open) else { return }
         while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pipelinable.popLast()
@@ -244,7 +244,7 @@ extension Node {
         }
     }
 
-    /// Creates an unplaced job in the same try, for recipients that were removed from the given job.
+    /// Creates a job in the same try, not yet queued at any upstream, for recipients that were removed from the given job.
     mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
         var job = queue.jobs[key]
         job.recipients = recipients

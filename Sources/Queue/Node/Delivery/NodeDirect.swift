@@ -6,7 +6,7 @@ package import SMTP
 package struct DirectDomain: Hashable, Sendable, CustomStringConvertible {
     /// In lower case.
     package var name: String
-    /// Whether the mail has `TLS-Required: No` (RFC 8689 §5). It ignores the domain's TLS policy, and so uses separate
+    /// Whether the mail has `TLS-Required: No` (RFC 8689 §5). Such mail ignores the domain's TLS policy, and so uses separate
     /// connections.
     package var isTLSOptional: Bool
 
@@ -113,7 +113,7 @@ extension Node {
         guard mayOpen else { return }
         let limit = max(1, outbound.lanes[lane].upstream.maximumConnectionsPerDomain / max(1, peers.alive.count))
         var turns = Node.turnsAtOnce
-        // The remaining idle connections have no jobs, so at the limit the one that has been idle longest is closed.
+        // The remaining idle connections have no jobs, so at the connection limit, close the one that has been idle longest.
         while turns > 0, outbound.lanes[lane].open < allowed || !outbound.lanes[lane].idle.isEmpty,
             let key = outbound.lanes[lane].dequeue(isFresh: false, allowed: allowed)
         {
@@ -153,7 +153,7 @@ extension Node {
         return key
     }
 
-    /// Gives the first job in a domain's line a new turn to open a connection, since it may have used up its turn.
+    /// Queues a domain's first job again for opening a new connection, because its earlier entry may have been dequeued.
     mutating func renewTurn(at line: DomainKey, _ lane: Int) {
         guard let (key, place) = outbound.lanes[lane].domains?.renewFirst(of: line) else { return }
         outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
@@ -197,7 +197,7 @@ extension Node {
             isAccess: false, now, &effects)
     }
 
-    /// Defers or bounces the jobs of an unreachable domain. Once that has backed the domain off, the rest are parked.
+    /// Defers or bounces the jobs of an unreachable domain. Once the domain is backed off, its remaining jobs are parked.
     private mutating func failJobs(
         of line: DomainKey, _ lane: Int, _ failure: DomainFailure, _ now: Now, _ effects: inout [NodeEffect]
     ) {

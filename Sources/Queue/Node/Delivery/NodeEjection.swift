@@ -11,7 +11,7 @@ extension Node {
         return OutlierDetector.Scope(sender: queue[key].senderKey, destination: place.number)
     }
 
-    /// The upstream `witness` has accepted the job, which proves that its earlier failures were the fault of their upstreams.
+    /// Counts the job's earlier failures against their upstreams, now that the upstream `witness` has accepted the same job.
     mutating func blameEarlierFailures(of job: JobKey, witness: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let failures = queue.jobs[job].failures else { return }
         queue.jobs[job].failures = nil
@@ -32,11 +32,11 @@ extension Node {
     mutating func blame(_ failure: Failure, _ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
         let lane = failure.lane
         outbound.lanes[lane].results.failed(failure.reply, at: now.instant)
-        // `Reputation` handles a known provider's block, and probes it more carefully.
+        // A block by a known mailbox provider is left to `Reputation`, which probes the block more carefully.
         guard failure.cause != .block || queue.jobs[job].provider == .other else { return }
         let mail = scope(of: job)
-        // A failure at MAIL cannot depend on the destination, as no recipient was sent yet. A failure counts only for its own
-        // destination with direct delivery, or if it may be a known provider's rejection of the content.
+        // A failure at MAIL cannot depend on the destination, as no recipient was sent yet. With direct delivery, or if a known
+        // provider may have rejected the content, the failure counts only for mail to the same destination.
         let isVerdict = failure.cause == .spam || failure.cause == .unknown && failure.reply.isPermanent
         let isLocal =
             outbound.lanes[lane].domains != nil
@@ -84,7 +84,7 @@ extension Node {
         return avoided
     }
 
-    /// Chooses among the upstreams that are not avoided. Nil if none has capacity, so the last upstream is never ejected.
+    /// Chooses among the upstreams not in `avoided`. Nil if none has capacity; the job may then use an avoided upstream after all.
     mutating func chooseAlternative(for job: JobKey, to avoided: Router.Mask, idle: Router.Mask, _ now: Now) -> Int? {
         let free = alternatives(for: job, to: avoided, now)
         let choice = router.choose(

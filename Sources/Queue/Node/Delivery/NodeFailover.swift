@@ -36,7 +36,7 @@ enum FailoverDecision { case failOver, retryLater, bounce }
 
 /// Tries another upstream within the same try, unless a failure clearly concerns the recipient (`ops/docs/failover.md`).
 extension Node {
-    /// The retry budget: the time between two failovers to an upstream that is refusing.
+    /// The retry budget: the minimum time between two failovers to an upstream that is refusing mail.
     private static let failoverInterval = Duration.seconds(1)
 
     /// Fails the recipients over to another upstream, or else gives them their verdicts. Returns true if they fail over.
@@ -48,7 +48,7 @@ extension Node {
         let (key, lane) = (settlement.message, failure.lane)
         let isChecked = queue.jobs[job].tried != 0
         if failure.cause != .stall { queue.jobs[job].tried |= Router.Mask(upstream: lane) }
-        // With a pending command, `.failOver` only ends the job without counting the try (`continueOrEndJob`).
+        // If an operator's command is pending, `.failOver` just ends the job without counting the try (`continueOrEndJob`).
         let decision = queue[key].pendingCommand == nil ? decide(after: failure, job, now, &effects) : .failOver
         queue.jobs[job].failures = (queue.jobs[job].failures ?? []) + [failure]
         if failure.cause != .stall, !failed.allSatisfy(\.isPermanent) { queue.jobs[job].isRefusedPermanently = false }
@@ -112,7 +112,7 @@ extension Node {
         }
     }
 
-    /// Whether the upstream's rate-limited backlog exceeds a minute. Mail moved there would still wait after the failure ends.
+    /// Whether the upstream's rate-limited backlog exceeds a minute. Mail that failed over to it could wait longer than an outage.
     private func hasLongBacklog(_ lane: Int, for provider: ProviderID) -> Bool {
         guard !outbound.lanes[lane].paced.isEmpty else { return false }
         let rate = outbound.lanes[lane].upstream.rates.map(\.perSecond).min() ?? .infinity
@@ -132,8 +132,8 @@ extension Node {
         return true
     }
 
-    /// The verdict for a permanent rejection that does not clearly concern the recipient. A bounce storm holds the mail, and
-    /// withdraws the suppressions that its first rejections caused.
+    /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held
+    /// instead of bounced, and the suppressions caused by the storm's first rejections are withdrawn.
     private mutating func bounceOrHold(
         _ failed: FailedRecipient, of job: JobKey, isChecked: Bool, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Verdict {

@@ -1,7 +1,7 @@
 internal import Primitives
 internal import Routing
 
-/// The upstream and source address from which a recipient was greylisted. Four bytes, which fit into padding.
+/// The upstream and source address from which a recipient was greylisted. It takes four bytes, to fit into struct padding.
 struct Greylisting: Hashable, Sendable {
     private var sourceIndex: Int16
     private let laneIndex: Int8
@@ -80,6 +80,6 @@ extension Lane {
     /// Nil if the upstream has no such source address.
     func sourceIndex(of address: String?) -> Int? { address.flatMap { upstream.sourceAddresses.firstIndex(of: $0) } }
 
-    /// Nil if a reload has shortened the list.
+    /// The source address at this index; nil without an index, or if a reload has shortened `sourceAddresses`.
     func sourceAddress(at index: Int?) -> String? { index.flatMap { upstream.sourceAddresses.dropFirst($0).first } }
 }

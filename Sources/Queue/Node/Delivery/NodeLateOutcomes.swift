@@ -109,7 +109,7 @@ extension Node {
             journals[queue[settlement.message].journal]?.epoch ?? 0, now, &effects)
     }
 
-    /// Sends an upstream's final results as late outcomes. The new owner decides expiries and bounces by command again.
+    /// Sends an upstream's final results as late outcomes. Expiries and an operator's bounces are left for the new owner to redo.
     mutating func sendLateOutcomes(
         _ record: OutcomeRecord, in id: JournalID, _ epoch: UInt64, _ now: Now, _ effects: inout [NodeEffect]
     ) {
@@ -142,7 +142,7 @@ extension Node {
         useLateOutcomes(key, among: recipient..<recipient + 1, now, &effects)
     }
 
-    /// Commits the late outcomes of a message, provided that this owner has not attempted it itself.
+    /// Commits a message's late outcomes, provided that this node has not attempted the message since it became the owner.
     mutating func useLateOutcomes(
         _ key: MessageKey, among positions: Range<Int> = 0..<Int.max, _ now: Now, _ effects: inout [NodeEffect]
     ) {
@@ -159,7 +159,7 @@ extension Node {
                     for: queue[key].id, recipient: UInt32(recipient), in: queue[key].journal,
                     ownerEpoch: journals.epoch(of: queue[key].journal)),
                 let (record, verdict) = verdict(of: late),
-                // The recipient may have been resent since this outcome.
+                // Ignore the outcome if the recipient has since been queued again because that upstream failed to deliver.
                 !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
             if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key, now) {
@@ -197,7 +197,7 @@ extension Node {
     }
 
     private func verdict(of late: LateOutcome) -> (OutcomeRecord, Verdict)? {
-        // A valid outcome has only one reply and two names. Limit its size, because they are copied into a frame.
+        // A valid outcome has one reply, an upstream name and a host name. Limit its size, because these are copied into a frame.
         guard late.outcome.count <= 4 * Settlement.replyLimit,
             case .outcome(let record)? = try? Frame.decodeRecord(
                 kind: FrameKind.outcome.rawValue, body: late.outcome, at: 0, content: .located),

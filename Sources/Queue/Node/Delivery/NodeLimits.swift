@@ -22,7 +22,7 @@ extension Node {
         }
     }
 
-    /// The time until which other jobs wait for the limits that this one needs; nil if none does.
+    /// If other jobs already wait for the limits that apply to this job, the end of their wait; otherwise nil.
     mutating func waitForLimits(_ key: JobKey, _ lane: Int, _ now: Now) -> Instant? {
         guard !outbound.lanes[lane].paced.isEmpty, let until = outbound.lanes[lane].pacedUntil(pacedQueue(key, lane)),
             until > now.instant, isPaced(key, lane, now)
@@ -85,8 +85,8 @@ extension Node {
                 queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
                     key, of: source, priority: queue.jobs[key].priority, until: until)
             case .wait(let until):
-                // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may follow, so count
-                // it against the lane's work limit per tick.
+                // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may do the same, so
+                // count each move against the lane's work limit per tick.
                 pace(key, lane, until: until)
                 outbound.lanes[lane].takenBack += 1
             }

@@ -61,7 +61,7 @@ extension Node {
         }
     }
 
-    /// Writes the next batch of verdicts. The rest waits for another read, which puts it into a later turn.
+    /// Writes the next batch of verdicts. The remaining verdicts wait for another disk read, and so are written in a later turn.
     private mutating func writeBatch(
         of settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
     ) {
@@ -220,12 +220,12 @@ extension Node {
     private mutating func continueOrEndJob(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
         let key = settlement.message
         guard let job = settlement.job else {
-            // Without a job, this may be an operator's `bounce`, which has blocked tries until now.
+            // A settlement without a job may be an operator's `bounce`. Clear the pending command, which has blocked new tries.
             queue[key].pendingCommand = nil
             queue.scheduleAfterJob(key, at: now.instant)
             return
         }
-        // End jobs from before a reload, as their route may be gone. One that is failing over continues, to keep its failures.
+        // End jobs from before a reload, as their route may be gone. A job in failover continues, to keep its failure list.
         let isOutdated =
             queue.jobs[job].generation < waits.review.routesChanged
             && queue.jobs[job].tried | queue.jobs[job].stalledAt == 0

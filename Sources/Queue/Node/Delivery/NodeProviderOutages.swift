@@ -13,15 +13,15 @@ struct ProviderOutages: Sendable {
 /// A mailbox provider can fail by replying "no such user" for valid addresses, as Gmail did for hours in December 2020.
 ///
 /// The node that detects such a surge (`RejectionSurges`) writes the cluster record `outage/PROVIDER`, which expires after
-/// `suppressions.outageDeferral`. While it exists, every node defers the addresses that used to work instead of bouncing them,
-/// and withdraws the suppressions that it made for them before. Each address counts towards a surge only once, so mailboxes that
-/// are really gone bounce after the record has expired.
+/// `suppressions.outageDeferral`. While the record exists, every node defers the addresses that used to work instead of bouncing
+/// them, and withdraws its recent suppressions of them. Each address counts towards a surge only once, so mailboxes that no longer
+/// exist bounce after the record has expired.
 extension Node {
     /// How long an address counts as working after a delivery.
     package static let deliveryMemory = KnownRecipients.memory
     /// The longest suppression during an outage. It is short because even an address with no known delivery may be valid.
     private static let suppressionDuringOutage = Duration.days(1)
-    /// The work limit of one `reviewOutages`. It bounds both the withdrawn suppressions and each provider's expired rejections.
+    /// The most suppressions that one `reviewOutages` withdraws, and the most expired rejections that it drops per provider.
     private static let reviewedAtOnce = 1000
 
     /// Restores a delivery from the message history, after a restart.
@@ -34,8 +34,8 @@ extension Node {
         shared.outages.surges.delivered(at: .init(address, provider), wasRejected: wasRejected, now.instant)
     }
 
-    /// Handles a permanent reply of the class `bad-recipient`. Returns false if an outage explains it; the address is then not
-    /// suppressed, and should be deferred.
+    /// Handles a permanent reply of the class `bad-recipient`. Returns false if a provider outage explains the reply; the address
+    /// is then not suppressed, and should be deferred.
     ///
     /// - Parameter submitted: For a bounce that is reported after the upstream's 250, when the message was submitted.
     /// - Parameter isConfirmed: The upstream reported a hard bounce, so a single one suffices to suppress the address.

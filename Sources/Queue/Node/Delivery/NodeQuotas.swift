@@ -35,7 +35,7 @@ extension Node {
         }
     }
 
-    /// Postponed mail is retried within twice `quotaRetry`, so the problem lasts as long as such mail waits.
+    /// Reports that mail waits for quota. Such mail is retried within twice `quotaRetry`, which keeps the problem active.
     func quotaProblem(_ lane: Int, at now: Now) -> Problem? {
         guard let (provider, time) = outbound.lanes[lane].lackedQuota, now.instant - time < Node.quotaRetry * 3,
             router.isQuotaExhausted(upstream: lane, provider: provider, recipients: 1, priority: 0)

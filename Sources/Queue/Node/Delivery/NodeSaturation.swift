@@ -38,7 +38,7 @@ extension Node {
             outbound.lanes[lane].open + 1 >= router.limits.connections(upstream: lane, at: now.instant),
             let median = outbound.lanes[lane].times.median, median >= Node.slowTransaction
         else { return nil }
-        // Nodes share the connections by their demand, so one node's load is about the cluster's.
+        // Connections are divided among the nodes by demand, so this node's load is about the same as the whole cluster's.
         let needed = Int((Double(upstream.maximumConnections) * load * Node.connectionHeadroom).rounded(.up))
         return Problem(
             .upstreamSaturated, severity: .degraded, subject: upstream.name,

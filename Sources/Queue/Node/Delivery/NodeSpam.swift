@@ -18,8 +18,8 @@ extension Node {
         if second.cause == .spam { wasCalledSpam(sender, second.reply, now, &effects) }
     }
 
-    /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has used up its second
-    /// opinions, the job bounces if all of them were rejections too, and is otherwise deferred.
+    /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
+    /// opinions, the job bounces if the second upstream rejected all of those messages too, and is otherwise deferred.
     mutating func secondOpinion(for job: JobKey, after lane: Int, _ now: Now) -> FailoverDecision {
         // If the upstream is known to reject good mail, its verdict proves nothing, so the limit does not apply.
         let trust = router.reputation.trust(upstream: lane, provider: queue.jobs[job].provider, at: now.instant)

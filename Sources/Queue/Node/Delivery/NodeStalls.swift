@@ -15,15 +15,15 @@ struct StallReview: Sendable {
 
 /// Keeps mail from waiting behind a slow upstream while another could take it (`ops/docs/failover.md`).
 ///
-/// A connection has *stalled* if it has waited far longer for a reply than is usual at its upstream. A lane is *congested* if
-/// jobs wait in it because its upstream has lost capacity. A backlog at a healthy upstream is no congestion.
+/// A connection has *stalled* if it has waited far longer for a reply than is usual at its upstream. A lane is *congested* if jobs
+/// wait in it because its upstream has lost capacity. A backlog at a healthy upstream does not count as congestion.
 extension Node {
     /// Jobs leave an impaired upstream after waiting for `congestionDelay`. New jobs then avoid it for `congestionPeriod`.
     private static let congestionDelay = Duration.seconds(3)
     private static let congestionPeriod = Duration.seconds(5)
     /// How long a throttling reply is assumed to be the reason why jobs wait for limits.
     private static let throttlingMemory = Duration.minutes(10)
-    /// Extensions of the stall limit. `timePerByte` applies after the final dot, when content may still be in a socket buffer.
+    /// Time added to the stall limit. `timePerByte` applies after the final dot, when content may still be in a socket buffer.
     private static let timePerRecipient = Duration.milliseconds(20)
     private static let timePerByte = Duration.microseconds(10)
 
@@ -74,7 +74,7 @@ extension Node {
         outbound.transactions[SlabKey(number: handed.id)].committed.map { max($0, handed.began, lastProgress) }
     }
 
-    /// How long a connection to a relay host has waited for it; nil unless it has stalled.
+    /// How long a connection has been waiting for its relay host; nil unless the connection has stalled.
     private func stalledTime(of connection: LaneConnection, stallLimit: Duration, _ now: Now) -> Duration? {
         guard connection.domain == nil else { return nil }
         var limit = stallLimit
@@ -109,7 +109,7 @@ extension Node {
         }
     }
 
-    /// Makes the job avoid this upstream, if it has an alternative. A job that stalled here before stays until its timeouts.
+    /// Marks the job to avoid this upstream and returns true, unless the job has no alternative or has stalled here before.
     private mutating func leavesStalled(_ lane: Int, _ job: JobKey, _ now: Now) -> Bool {
         guard queue.jobs.contains(job), !queue.jobs[job].stalledAt.has(upstream: lane),
             alternatives(for: job, to: avoidedUpstreams(for: job, now) | Router.Mask(upstream: lane), now) != 0
@@ -139,7 +139,7 @@ extension Node {
         return outbound.lanes[lane].responseTimes.isSlow(among: peers)
     }
 
-    /// Checks the next batch of jobs, and routes those again that wait in a congested lane and have an alternative.
+    /// Checks the next batch of jobs, and reroutes those that wait in a congested lane and have an alternative upstream.
     mutating func moveCongestedJobs(_ now: Now, _ effects: inout [NodeEffect]) {
         guard !waits.review.congested.isEmpty else { return }
         let places = waits.review.congested.prefix(QueueReview.perTurn)

@@ -28,12 +28,12 @@ private struct TransactionEvidence {
 /// Turns the replies of a transaction into verdicts for its recipients, and updates the upstream's health and
 /// reputation.
 extension Node {
-    /// If relaying is still denied after this time although the upstream accepts other mail, the message is at fault.
+    /// If an upstream still denies relaying for a message after this time, but accepts other mail, the message is at fault.
     private static let accessBelievedAfter = Duration.hours(1)
     /// How long a node defers a blocked recipient instead of bouncing it, so that a peer can take the mail over.
     private static let blockBelievedAfter = Duration.minutes(1)
 
-    /// Ends one transaction: decides recipients, or lets the job go on with another upstream or connection.
+    /// Ends one transaction: gives its recipients their verdicts, or continues the job on another upstream or connection.
     mutating func settle(
         _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
         isStale: Bool,
@@ -58,8 +58,8 @@ extension Node {
         let key = queue.jobs[handed.job].message
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
-        // A job gets one free retry after a dead connection; a second one counts as a rejection. A transaction that only waited
-        // behind another does not use up that retry.
+        // A job is retried once after a dead connection without counting a failure; a second dead connection counts as a rejection.
+        // A transaction that was only queued behind another does not use up that retry.
         let isStale = isStale && (handed.isAhead || !queue.jobs[handed.job].hadStaleConnection)
         if isStale, !handed.isAhead {
             queue.jobs[handed.job].hadStaleConnection = true
@@ -138,7 +138,7 @@ extension Node {
             !evidence.failed.isEmpty && failOver(evidence.failed, of: handed.job, &settlement, now, &effects)
         learn(evidence, handed, lane, now, &effects)
         if !failsOver, !evidence.failed.isEmpty { noteUndelivered(evidence, settlement, handed.job, now) }
-        // A relay host's failure is attributed to the domain only if no other upstream is left to contradict it.
+        // Blame the recipient's domain for a relay host's failure only if no other upstream is left that might still succeed.
         if limited == nil {
             recordDomainResults(
                 handed, results, isDirect: source.isDirect, mayBlame: source.isDirect || !failsOver, now)
@@ -190,8 +190,8 @@ extension Node {
         // With direct delivery, one domain's denial of access says nothing about other domains.
         let isAccess =
             !isDirect && (meaning.against.deniesAccess || reply.speaksOfUpstream(at: stage) || reply.deniesClientHost)
-        // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed
-        // at another upstream, because that may be the only mail that a fallback upstream gets.
+        // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed at
+        // another upstream: a fallback upstream may get only such mail, which would distort its rejection rate.
         if !isAccess, queue.jobs[job].tried == 0 {
             outbound.lanes[lane].results.add(isUnexplained: reply.isPermanent && !concernsRecipient, at: now.instant)
         }
@@ -207,11 +207,11 @@ extension Node {
             isFinal = isFinal && isAccessRefusedPermanently(key, Int(recipient), lane) && meaning.against != .account
         case .concurrency where !isDirect: isFinal = false
         case _ where meaning.against.isThrottling && provider == .other && stage != .mail:
-            // This may be a small domain's limit, which must not slow the mail to all others (NodeBackOff.swift).
+            // One small domain's limit must not slow the mail to all domains without a known provider (NodeBackOff.swift).
             if isDirect { return .deferred(reply) }
             isFinal = false
         case .upstream, .sender, .pace, .concurrency:
-            // With direct delivery, one small domain's block does not count against the reputation at all other small domains.
+            // With direct delivery, domains without a known provider share one reputation, so one domain's block must not count.
             if !isDirect || provider != .other { evidence.against = reply }
             if meaning.against.isThrottling { evidence.tooFastAt = stage }
             if meaning.against == .upstream { cause = .block }
@@ -346,8 +346,8 @@ extension Node {
 }
 
 extension Classification {
-    /// Whether every upstream would give this reply. A relay host's wording alone does not prove it, and a relay host that
-    /// cannot resolve a domain for the moment may have broken DNS.
+    /// Whether the reply concerns the recipient, so that every upstream would give it. For a relay host, the wording alone is not
+    /// enough, and a temporary failure to resolve a domain may be caused by the relay host's own DNS.
     fileprivate func concernsRecipient(_ reply: Reply, at stage: Stage, isDirect: Bool) -> Bool {
         guard against == .recipient || against == .domain, stage != .mail || isDirect && reply.isPermanent else {
             return false

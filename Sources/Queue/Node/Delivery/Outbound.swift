@@ -6,7 +6,7 @@ struct Outbound: ~Copyable, Sendable {
     var lanes: Lanes
     var connections = Slab<LaneConnection>()
     var transactions = Slab<TransactionState>()
-    /// The settlements that wait for a read of the message, which their report quotes.
+    /// The settlements that wait for their message to be read from disk, so that a report can quote it.
     var settling: [Ticket: Settlement] = [:]
     /// The number of reports signed in this turn.
     var signatures = 0
@@ -47,8 +47,8 @@ struct Outbound: ~Copyable, Sendable {
         settling.values.contains { $0.message == key && $0.verdicts.contains { $0.recipient == recipient } }
     }
 
-    /// Whether a late outcome is waiting for a read of the message. No job or pending command marks the message as busy
-    /// then.
+    /// Whether a late outcome is waiting for the message to be read from disk. During that wait, the message has no job or pending
+    /// command that marks it as busy.
     func isSettlingLate(_ key: MessageKey) -> Bool {
         settling.values.contains { $0.message == key && $0.job == nil }
     }

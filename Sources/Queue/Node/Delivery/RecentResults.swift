@@ -9,7 +9,7 @@ struct RecentResults: Sendable {
     struct Run: Sendable {
         var failures = 0
         var lastReply: Reply?
-        /// The permanent rejections that no other upstream could check, and up to `unrelatedDomains` of their domains.
+        /// The number of permanent rejections that no other upstream could confirm, and up to `unrelatedDomains` of their domains.
         fileprivate var rejections = 0
         fileprivate var domains: Set<UInt64> = []
         /// The addresses that the unchecked rejections reported as unknown users.
@@ -38,7 +38,7 @@ struct RecentResults: Sendable {
     private var lastDelivery: Instant?
     /// When a bounce storm last held mail.
     var lastHold: Instant?
-    /// The fraction of transactions that failed, so that their mail failed over or was deferred.
+    /// The fraction of transactions whose failure made their mail fail over or be deferred.
     private(set) var rate = FailureRate(halfLife: .seconds(20))
     private(set) var lastFailure: (reply: String, at: Instant)?
 
@@ -63,7 +63,7 @@ struct RecentResults: Sendable {
         if run.unknownUsers.count < RecentResults.window { run.unknownUsers.append(address) }
     }
 
-    /// Whether the upstream rejects an implausible amount of mail permanently. Rejected mail is then held, not bounced.
+    /// Whether the upstream permanently rejects an implausibly large share of mail. Rejected mail is then held, not bounced.
     func isBounceStorm(at now: Instant) -> Bool {
         now - last <= RecentResults.memory
             && (unexplained.nonzeroBitCount > RecentResults.window / 2
@@ -78,7 +78,7 @@ struct RecentResults: Sendable {
 
     mutating func delivered(at now: Instant) {
         lastDelivery = now
-        // An outage has ended, so its failures no longer describe the upstream.
+        // This delivery ends an outage, so stop reporting the outage's last failure.
         if isRefusing { lastFailure = nil }
         if run.failures > 0 || run.rejections > 0 { run = Run() }
         rate.add(isFailure: false, at: now)

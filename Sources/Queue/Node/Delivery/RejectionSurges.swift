@@ -3,10 +3,10 @@ internal import SMTP
 
 /// Counts unknown-user replies for addresses that used to work, per mailbox provider, and decides when they are a surge.
 ///
-/// Mailboxes do close, but a list loses only a few percent a month. A surge is at least `threshold` such addresses within an
-/// hour that make up a fifth of the provider's results. SMTP replies are compared with the deliveries between them, which
-/// detects an outage at once. Bounces that a relay reports arrive long after their deliveries, so they are compared with all
-/// deliveries of the last one to two hours.
+/// Mailboxes do close, but a list loses only a few percent a month. A surge is at least `threshold` such addresses within an hour
+/// that make up a fifth of the provider's results. Rejections in SMTP replies are compared with the deliveries since the first of
+/// them, which detects an outage at once. Bounces that a relay reports arrive long after their deliveries, so they are compared
+/// with all deliveries of the last one to two hours.
 struct RejectionSurges: Sendable {
     typealias Place = RecentRefusals.Place
 
@@ -53,7 +53,7 @@ struct RejectionSurges: Sendable {
         providers[place]?.isRejecting = true
     }
 
-    /// Counts an address after `rejected`. Returns whether the provider's rejections are now a surge.
+    /// Counts a rejected address; call `rejected` first. Returns whether the provider's rejections are now a surge.
     mutating func count(_ address: Address, at place: Place, isReported: Bool, _ now: Now) -> Bool {
         guard providers[place] != nil, rejectedCount < RejectionSurges.maximumRejected else { return false }
         advanceWindow(now.instant)

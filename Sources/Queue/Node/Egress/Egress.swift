@@ -23,7 +23,7 @@ struct Egress: Sendable {
     /// A journal that is being handed over.
     struct Transfer: Sendable {
         let successor: ReplicaID
-        /// When the journal stopped starting deliveries; nil while it is being sealed or copied to the successor.
+        /// When new deliveries from the journal were paused; nil while it is still being sealed or copied to the successor.
         var pausedSince: Instant?
     }
 
@@ -45,7 +45,7 @@ struct Egress: Sendable {
     var reports: [ReplicaID: EgressReport] = [:]
     /// The nominations for journals that this node has just released.
     var released: [(nomination: EgressReport.Nomination, at: Instant)] = []
-    /// The latest nomination for each journal, until this node has taken it over and retried its stranded mail.
+    /// The latest nomination for each journal, kept until this node has taken the journal over and retried its stranded mail.
     var offers: [JournalID: EgressReport.Nomination] = [:]
     /// The epoch of the last nomination whose mail this node retried.
     var retriedEpochs: [JournalID: UInt64] = [:]

@@ -1,11 +1,11 @@
 internal import Primitives
 
-/// The gossip record in which a node asks its peers for help with upstreams that it cannot use. Publishing the record, even
-/// empty, announces that the node understands it.
+/// The gossip record in which a node asks its peers for help with upstreams that it cannot use. By publishing the record, even an
+/// empty one, a node announces that it supports egress failover.
 package struct EgressReport: Hashable, Sendable {
     static let key = "egress"
 
-    /// Mail waits on this node for an upstream that it cannot use. Peers that have no recent contact with it probe it.
+    /// Says that mail waits on this node for an upstream that it cannot use. Peers without recent contact probe that upstream.
     struct Request: Hashable, Sendable {
         var upstream: String
         /// With direct delivery, the domain to probe; otherwise empty.

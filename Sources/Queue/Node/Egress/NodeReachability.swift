@@ -5,11 +5,11 @@ internal import SMTP
 
 /// Finds mail that is stranded on this node, and the peers that could deliver it (`protocol.md`, 'Egress failover').
 ///
-/// An upstream is *faulty* on this node while it is down here, or while it has denied this node access and accepted nothing
-/// since. Mail is *stranded* if it is stalled, or was deferred, because of a faulty upstream. The node lists those upstreams in
-/// its `EgressReport`. Peers respond through the upstream's health record, which carries the time of their last contact.
+/// An upstream is *faulty* on this node while it is down here, or while it has denied this node access and accepted nothing since.
+/// Mail is *stranded* if it is stalled, or was deferred, because of a faulty upstream. The node lists those upstreams in its
+/// `EgressReport`. Each peer responds with its health record for the upstream, which says when it last reached that upstream.
 extension Node {
-    /// A peer's contact with the upstream counts only this long after the fault began: an earlier one may have been in flight.
+    /// A peer's contact counts only if it came this long after the fault began: an earlier one may already have been in flight.
     private static let contactMargin = Duration.seconds(1)
     /// How long a fault lasts before peers are asked. It exceeds `contactMargin`, so that a peer's first probe counts.
     private static let requestDelay = Duration.milliseconds(1500)
@@ -55,7 +55,7 @@ extension Node {
         egress.faulty |= Router.Mask(upstream: lane)
     }
 
-    /// Reports an upstream that keeps denying this node's transactions, while a peer has no such trouble.
+    /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
     func denialProblem(_ lane: Int, at now: Now) -> Problem? {
         guard deniedSince(lane) != nil, outbound.lanes[lane].domains == nil, let path = egress.paths[lane],
             path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
@@ -150,7 +150,7 @@ extension Node {
         guard isCandidate(peer, now), let since = faultySince(lane),
             let contact = router.health[lane].lastContact(of: peer.node)
         else { return false }
-        // If this node cannot connect, use even a peer that the upstream has refused: that may affect only some messages.
+        // If this node cannot connect at all, accept even a peer that was denied access: the denial may affect only some mail.
         return contact > since + Node.contactMargin && (router.health[lane].condition != .up || !isDenied(peer, lane))
     }
 

@@ -5,21 +5,21 @@ internal import SMTP
 
 /// Hands journals with stranded mail to a peer that can deliver it (`protocol.md`, 'Egress failover').
 ///
-/// A transfer has three steps. First the journal is sealed, and healing makes the successor a replica if it is none. Then the
-/// journal is paused: it starts no deliveries, and the successor is nominated by gossip. When its transactions have ended, it
+/// A transfer has three steps. First the journal is sealed, and healing makes the successor a replica if it is not one yet. Then
+/// the journal is paused: it starts no deliveries, and the successor is nominated by gossip. When its transactions have ended, it
 /// is released as in a drain. The nomination only orders the claims, so safety does not depend on anything here.
 extension Node {
     /// Limits the size of the gossip record.
     private static let maximumTransfers = 16
     /// The minimum *tenure*, the time for which an owner keeps a journal before transferring it. It makes mail move in batches.
     private static let minimumTenure = Duration.seconds(3)
-    /// Transferring the current journal opens a new one, and one deferred message can keep a journal alive for days. To limit
-    /// their number, the current journal's tenure grows by this much for each journal held.
+    /// Transferring the current journal opens a new one, and one deferred message can keep a journal alive for days. To limit the
+    /// number of journals, the current journal's tenure grows by this much for each journal that this node holds.
     private static let tenurePerJournal = Duration.milliseconds(100)
     /// The tenure of a journal that has delivered nothing since its takeover. Repeated takeovers double it, up to four times.
     private static let fruitlessTenure = Duration.seconds(8)
-    /// A probe cannot show whether an upstream would relay for a peer, so each peer gets the journal at most once in this time. It
-    /// exceeds the hour after which an owner concludes that the message itself is refused.
+    /// A probe cannot show whether an upstream would relay for a peer, so each peer gets the journal at most once in this interval.
+    /// The interval exceeds the hour after which an owner concludes that the upstream refuses the message itself.
     private static let deniedTurnInterval = Duration.hours(2)
     /// Like `deniedTurnInterval`, for direct delivery, where the peer's contact may have been with another domain.
     private static let directTurnInterval = Duration.minutes(10)
@@ -128,10 +128,10 @@ extension Node {
         egress.transfers[id]?.pausedSince = now.instant
     }
 
-    /// True when releasing the journal would make no message uncertain.
+    /// Returns true once the journal can be released without making any message's delivery uncertain.
     ///
-    /// Connections into a black hole end only with their timeouts, after minutes. A transaction there is aborted if its final
-    /// dot is unsent. Otherwise its message is uncertain already, and the successor waits for a late outcome.
+    /// A connection whose packets are dropped ends only when it times out, after minutes. Its transaction is aborted if the final
+    /// dot is unsent. Otherwise the message is uncertain already, and the successor waits for a late outcome.
     private mutating func quiesce(
         _ id: JournalID, pausedSince: Instant, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
@@ -154,8 +154,8 @@ extension Node {
     /// Ends a transaction whose final dot is unsent, on a connection that does not respond.
     mutating func abort(_ transaction: UInt64, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         effects.append(.interrupt(id, transaction: transaction))
-        // If it is pipelined behind another transaction's final dot, the session would end it only after the reply to that dot.
-        // Ending it here is safe, because the node never permits the final dot of a transaction that it has ended.
+        // The session would end a transaction pipelined behind another's final dot only after the reply to that dot. Ending it here
+        // is safe, because the node never permits the final dot of a transaction that it has ended.
         guard let connection = outbound.connection(id), connection.present?.isDotSent == true,
             var next = connection.next, next.id == transaction
         else { return }
@@ -166,7 +166,7 @@ extension Node {
     }
 
     private mutating func release(_ id: JournalID, to successor: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        // Older versions ignore nominations and would compete with the successor, so they are not told and await the lease's end.
+        // Older versions ignore nominations and would compete with the successor. Without `Release`, they wait out the lease.
         let older = cluster.otherNodes.filter { $0 != successor && egress.reports[$0] == nil }
         let nomination = nomination(of: successor, for: id)
         egress.released = egress.released.suffix(Node.maximumTransfers - 1) + [(nomination, now.instant)]
@@ -202,8 +202,8 @@ extension Node {
         egress.offers[id] = nomination
     }
 
-    /// Recipients that were deferred because of the former owner's fault do not wait for their next scheduled try. This holds
-    /// whichever node won the claim, and even if the nomination arrives after the takeover.
+    /// Retries at once the recipients that were deferred because an upstream was faulty on the former owner. This applies whichever
+    /// node won the claim, and even if the nomination arrives after the takeover.
     mutating func retryStranded(_ now: Now) {
         let won = egress.offers.values.filter {
             isActive($0.journal) && journals[$0.journal]?.isTakenOver == true

@@ -8,7 +8,7 @@ struct KeptMail: Sendable {
     struct Entry: Sendable {
         let key: MessageKey
         let recipient: Int
-        /// The recipient's `keptSince`. Once that differs, the entry is stale.
+        /// The recipient's `keptSince` when this entry was made. The entry is stale once the two differ.
         let accepted: WallTime
         /// When the current period of `KeepSettings.duration` began.
         var renewed: WallTime
@@ -45,7 +45,7 @@ extension Node {
     /// The number of messages that wait for delivery.
     var queuedCount: Int { queue.count - kept.messages }
 
-    /// Keeps the recipients that the outcome's upstream has accepted, if it reports back and another upstream could take them.
+    /// Marks delivered recipients as kept, if their upstream reports delivery results and another upstream could resend them.
     mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey, _ now: Now) {
         // A bounce is not kept, because erasure could not find the addresses that it quotes.
         guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil, outcome.attempt > 0,
@@ -202,7 +202,7 @@ extension Node {
     }
 
     private func exceedsKeptBudget(_ journal: JournalID) -> Bool {
-        // A producer cannot move on to another journal, so kept mail must leave it room in the checkpoint.
+        // A producer cannot switch to another journal, so kept mail must leave room in the checkpoint for its new messages.
         kept.bytes > configuration.keep.size.bytes || kept.recipients > configuration.keep.recipients
             || journals.hasProducer(journal) && kept.lines[journal]?.live ?? 0 > configuration.compaction.capacity / 4
     }

@@ -20,7 +20,7 @@ package struct FeedbackEvent: Hashable, Sendable {
     package var endsListMail = false
     /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
     package var user = ""
-    /// The upstream itself calls the bounce hard.
+    /// Whether the upstream itself classifies the bounce as hard.
     package var isHardBounce = false
     /// The address of the client that submitted the message, with or without its port; empty if it is unknown.
     package var client = ""
@@ -52,7 +52,7 @@ extension Node {
     /// Whether the upstream's address is blocked or throttled, or its account is stopped, so that another upstream may succeed.
     mutating func isFaultOfUpstream(_ event: FeedbackEvent) -> Bool {
         let against = classify(event).against
-        // The recipient's own server can deny access too, as to a closed mailing list.
+        // A denial of access may also come from the recipient's server, as for a closed mailing list, so check the wording.
         let text = event.reply.lowercased()
         return against == .upstream || against == .account
             || against.isThrottling
@@ -67,7 +67,7 @@ extension Node {
             text: String(decoding: event.text, as: UTF8.self), provider: router.providers.name(provider), stage: nil)
     }
 
-    /// Updates reputation and suppressions from a report. `NodeResending.swift` applies it to the message.
+    /// Updates reputation and suppressions from a report. `NodeResending.swift` applies the report to the message itself.
     mutating func feedbackReceived(_ event: FeedbackEvent, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let upstream = router.upstreams.firstIndex(where: { $0.name == event.upstream }) else { return }
         let domain = event.recipient.domainKey
@@ -98,7 +98,7 @@ extension Node {
             }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
             guard found.against.isThrottling || isFaultOfUpstream(event) else { return }
-            // One recipient, who can forge mailed reports or choose its server's replies, must not cause a block.
+            // Do not count a recipient repeatedly: one that forges reports or chooses its server's replies could cause a block.
             let recipient = event.recipient.senderKey(user: "")
             guard !outbound.reportedRecipients.contains(recipient, at: .upstream(upstream), now.instant) else { return }
             outbound.reportedRecipients.add(recipient, at: .upstream(upstream), now.instant)

@@ -23,11 +23,11 @@ package struct DeliveryClaim: Sendable {
 package enum KeptVerdict: Hashable, Sendable, Codable {
     /// This node does not know the message.
     case notKept
-    /// The journal's owner keeps no such recipient, but may have resent it earlier.
+    /// The journal's owner does not keep the message for this recipient, but may have resent it earlier.
     case finished
     /// The report is to be recorded as the recipient's delivery result.
     case stands
-    /// The recipient was queued again for another upstream, now or earlier, so the report is not its result.
+    /// The recipient was queued again for another upstream, now or earlier, so the report is not its final result.
     case resent
     case askOwner(String)
     case tryAgain
@@ -46,7 +46,7 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
 
 /// Sends kept mail through another upstream, after a report or by command (`queue.md`, 'Kept mail').
 extension Node {
-    /// The live peer that has to decide the claim; nil if this node can respond.
+    /// The live peer that owns the claim's journal and must decide the claim; nil if this node can respond itself.
     package func owner(deciding claim: DeliveryClaim) -> String? {
         guard let journal = journal(deciding: claim), !journals.isOwned(journal),
             let owner = cluster.journals[journal]?.promise?.owner, peers.alive.contains(owner)
@@ -54,11 +54,11 @@ extension Node {
         return owner.node
     }
 
-    /// Nil if the claim cannot concern kept mail here.
+    /// The journal whose owner decides the claim; nil if the claim cannot concern kept mail in this node's journals.
     private func journal(deciding claim: DeliveryClaim) -> JournalID? {
         guard mayWrite(3) else { return nil }
         if let key = queue.key(of: claim.message) { return queue[key].journal }
-        // Defer to the owner: this replica may only be lagging, and recording a bounce by mistake would lose the mail.
+        // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
         guard claim.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
             return nil
         }
@@ -98,7 +98,7 @@ extension Node {
         }
     }
 
-    /// Cancels a waiting resend when the first upstream confirms the delivery late. Returns false if it is already being sent.
+    /// Cancels a waiting resend when the first upstream confirms the delivery late. Returns false if the resend has begun.
     private mutating func withdrawResend(
         for claim: DeliveryClaim, _ key: MessageKey, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
@@ -181,7 +181,7 @@ extension Node {
             && !waits.lifetimes.isOver(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
     }
 
-    /// Whether the recipient's route has an upstream that has not accepted it before.
+    /// Whether the recipient's route has an upstream that has not yet accepted this message for the recipient.
     mutating func hasOtherUpstream(for position: Int, of key: MessageKey, _ now: Now) -> Bool {
         let recipient = queue[key].recipients[position]
         let route = route(of: recipient, key, now)

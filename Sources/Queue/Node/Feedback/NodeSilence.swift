@@ -26,7 +26,7 @@ extension Node {
             if watch.state.isSilent { silent |= Router.Mask(upstream: lane) }
             if watch.isSuspected(at: now.instant) { suspected |= Router.Mask(upstream: lane) }
         }
-        // Include suspected upstreams: if Baton's feedback listener fails, all fall silent, but at slightly different times.
+        // Include suspected upstreams: if Baton's feedback listener fails, all upstreams fall silent, at slightly different times.
         outbound.silent = silent == 0 ? 0 : silent | suspected
     }
 

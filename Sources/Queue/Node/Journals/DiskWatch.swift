@@ -4,7 +4,7 @@ internal import Primitives
 ///
 /// It samples at each tick, so a write costs no more than setting a flag.
 struct DiskWatch: Sendable {
-    /// A disk is slow while `slowCount` waits of at least `longWait` ended within `slowWindow`.
+    /// A disk counts as slow if `slowCount` waits of at least `longWait` each have ended within the last `slowWindow`.
     private static let longWait = Duration.milliseconds(500)
     private static let slowCount = 3
     private static let slowWindow = Duration.seconds(30)
@@ -15,7 +15,7 @@ struct DiskWatch: Sendable {
     var hasProgressed = false
     /// The disk thread reported other activity since the last sample, as it does between the syncs of a slow operation.
     var hasResponded = false
-    /// When the disk was last reported full. Writes that wait for space do not make it slow or stalled.
+    /// When the disk was last reported full. Writes that wait for space do not make the disk count as slow or stalled.
     var lastFull: Instant?
     /// How long writes have been pending without any of them completing.
     private(set) var waited = Duration.zero
@@ -37,13 +37,13 @@ struct DiskWatch: Sendable {
         longWaits.count == DiskWatch.slowCount ? longWaits.map(\.length).sorted()[DiskWatch.slowCount / 2] : nil
     }
 
-    /// The disk delay to allow for when claiming journals. One very long wait sets it too, so that a node can start on a slow disk.
+    /// The disk delay to allow for when claiming journals. A single very long wait counts too, so a node can start on a slow disk.
     var expectedWait: Duration? {
         slowWait ?? longWaits.map(\.length).last { $0 >= DiskWatch.longWait * DiskWatch.slowCount }
     }
 
-    /// - Parameter interval: The longest time between two ticks. Beyond it the whole process was paused or starved of CPU,
-    ///   which says nothing about the disk.
+    /// - Parameter interval: The longest normal time between two ticks. A longer gap means that the whole process was paused or
+    ///   starved of CPU, so the excess is not counted against the disk.
     mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
         let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullMemory } ?? true
         if let pendingAt, isPending, !hasProgressed {

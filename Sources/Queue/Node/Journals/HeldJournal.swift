@@ -42,8 +42,8 @@ struct HeldJournal: Sendable {
         case replica
         /// This node owns the journal, from the cluster effect `won` until `lost`.
         case owner
-        /// A damaged journal of a single node. It takes no frames, and its messages are accepted again into another
-        /// journal. It is removed once `moved` is committed.
+        /// A single node's damaged journal. It takes no frames, and its messages are accepted again into another journal. The
+        /// damaged journal is removed once that other journal is committed up to `moved`.
         case setAside(moved: MovedTo?)
     }
 
@@ -104,8 +104,8 @@ struct HeldJournal: Sendable {
     var predecessor = Predecessor.gone
     /// The name of the node that wrote the journal's last epoch.
     var lastWriter = ""
-    /// The messages that this node rejected when it lost the journal. They remain in its copy, but clients may have
-    /// resubmitted them.
+    /// The messages whose submissions this node rejected when it lost the journal. They remain in this node's copy, but clients may
+    /// have resubmitted them.
     var refused: Set<MessageID> = []
     /// The previous owner's name, kept until the first delivery after the takeover is logged.
     var reclaimedFrom: String?
@@ -131,7 +131,7 @@ struct HeldJournal: Sendable {
             accepts = []
             hasClusterFrames = false
         }
-        // Return an exact-size copy, because it may stay in memory for long. The buffer keeps its capacity.
+        // Return an exact-size copy of the bytes, because they may stay in memory for a long time. The buffer keeps its capacity.
         return Unwritten(
             bytes: unwritten.withUnsafeBytes { Array(copying: $0[...]) }, start: end - UInt64(unwritten.count),
             accepts: accepts, hasClusterFrames: hasClusterFrames

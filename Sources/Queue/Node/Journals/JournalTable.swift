@@ -18,7 +18,7 @@ struct JournalTable: Sendable {
     /// The next journal for new mail, which is opened in advance, and when it was opened.
     private(set) var upcoming: JournalID?
     private(set) var openedAt = Instant(nanoseconds: 0)
-    /// The journals with frames not yet passed to the core, and whether any were passed in this turn.
+    /// The journals with frames not yet passed to `ClusterNode`. `hasWritten` says whether any frames were passed in this turn.
     private(set) var unwritten: [JournalID] = []
     var hasWritten = false
     private var lastScan: UInt64 = 0
@@ -127,7 +127,7 @@ struct JournalTable: Sendable {
     /// Appends a frame and returns its end offset. Call `follow` with the frame's commit action before appending
     /// another.
     ///
-    /// - Precondition: The frame fits. Its writer has limited everything in it that comes from outside (`queue.md`, 'Sizes').
+    /// - Precondition: The record fits a frame. The caller has limited the size of all external input in it (`queue.md`, 'Sizes').
     mutating func append(_ record: Record, to id: JournalID) -> UInt64 {
         appendBounded(to: id) { epoch, offset, bytes throws(EncodingTooLong) in
             try Frame.append(record, epoch: epoch, journal: id, offset: offset, to: &bytes)
@@ -178,7 +178,7 @@ struct JournalTable: Sendable {
 
     mutating func follow(_ id: JournalID, by pending: consuming Pending) { held[key(id)].pending.append(pending) }
 
-    /// Treats the frame that ends at `end` and all later ones as committed only when the last of them is.
+    /// Makes the frame that ends at `end` and all later frames count as committed together, once the last of them is committed.
     mutating func commitTogether(from end: UInt64, in id: JournalID) {
         let key = key(id)
         for index in (0..<held[key].ends.count).reversed() {
@@ -261,7 +261,7 @@ struct JournalTable: Sendable {
     /// Whether the journal's index is being rebuilt.
     func isScanned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].scan != nil } ?? false }
 
-    /// Marks the accept that ends at `end` as seen. Returns its accepter's index, or nil if it was seen before.
+    /// Marks the accept ending at `end` as seen. Returns the accepting node's index in `RecentAccepts`; nil if already seen.
     mutating func noteAccept(endingAt end: UInt64, in id: JournalID) -> Int? {
         guard let index = index(id), end > held[keys[index]].notedUpTo else { return nil }
         held[keys[index]].notedUpTo = end

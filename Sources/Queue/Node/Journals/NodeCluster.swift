@@ -63,7 +63,7 @@ extension Node {
         journals[id]?.epoch = epoch
         journals[id]?.end = replica.copy.end
         journals[id]?.applied = 0
-        // Forget the event collection barrier of an earlier epoch: it would miss the messages that finished under other owners.
+        // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
         journals[id]?.events.barrier = nil
         journals[id]?.wonAt = now.instant
         journals[id]?.predecessor = predecessor
@@ -97,7 +97,7 @@ extension Node {
             effects.append(.note(.ownershipLost(id, epoch: epoch, reason)))
         }
         let isTransferred = egress.transfers.removeValue(forKey: id) != nil && reason == .released
-        // Expect resubmissions, unless the journal was retired (`buried`) or transferred: then all its clients were answered.
+        // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
             inbound.repeats.accepts.doubt(configuration.replica)
             if reason != .released { reportLastAccepts(in: id, now, &effects) }

@@ -76,10 +76,10 @@ extension Node {
         return others.reduce(shared.versions.readable.upperBound) { min($0, announced(by: $1)?.upperBound ?? 0) }
     }
 
-    /// A node that meets an existing cluster remembers it on disk, so replacing every machine does not make the cluster new.
+    /// Records on disk that this node has met an existing cluster, so that replacing every machine does not make it look new.
     private mutating func noticeExistingCluster(_ effects: inout [NodeEffect]) {
         guard isNewCluster else { return }
-        // Every release gossips `state`, and `newClusterKey` arrives before it. So `state` alone indicates an existing cluster.
+        // Every release gossips `state`, and `newClusterKey` arrives first. So `state` without that key means an existing cluster.
         let isExisting = cluster.gossip.known.contains {
             says("state", of: $0) != nil && says(Node.newClusterKey, of: $0) != [1]
         }

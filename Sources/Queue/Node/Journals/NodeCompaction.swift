@@ -2,14 +2,14 @@ internal import Cluster
 internal import Journal
 package import Primitives
 
-/// When finished messages are dropped from journals (`queue.md`, 'Compaction').
+/// Settings for when finished messages are dropped from journals (`queue.md`, 'Compaction').
 package struct CompactionSettings: Hashable, Sendable {
     /// Any journal gets a checkpoint this long after the first of its messages finished.
     package var age = RecentAccepts.memory
     /// A sealed journal gets a checkpoint once most of its mail has been finished for this long. Most journals retire sooner.
     package var delay = Duration.seconds(5)
-    /// How long a due checkpoint waits for a lagging replica. After compaction that replica would receive gaps in place of the
-    /// dropped frames, and its message history would lack them.
+    /// How long a due checkpoint waits for a lagging replica. If that replica is still behind after compaction, it receives gaps in
+    /// place of the dropped frames, and its message history lacks those frames.
     package var patience = Duration.seconds(30)
     /// A journal with less delivered or bounced mail than this gets no checkpoint before `age`.
     package var minimum = ByteCount.kibibytes(16)
@@ -19,7 +19,7 @@ package struct CompactionSettings: Hashable, Sendable {
 
 /// How much of one journal is finished, and how far its copy is compacted.
 struct JournalUsage: Sendable {
-    /// An estimate of a message's frames, apart from its content.
+    /// The estimated size in bytes of a message's frames, not counting its content.
     private static let overhead: UInt64 = 512
 
     /// Estimated bytes of unfinished messages, and of those that finished since the last checkpoint.
@@ -60,7 +60,7 @@ struct JournalUsage: Sendable {
     /// Counts the content of a message that was never accepted as finished bytes.
     mutating func discardStream() { finished += UInt64(Node.inlineLimit) }
 
-    /// A takeover discards the streams that were open.
+    /// Counts the content of streams that were open at a takeover as finished bytes, because those streams are never accepted.
     mutating func discardLooseBodies() {
         if looseBodies > 0 { discardStream() }
         looseBodies = 0
@@ -68,7 +68,7 @@ struct JournalUsage: Sendable {
 
     /// - Parameter listsFinished: The checkpoint retains finished messages, so another one must follow.
     mutating func noteCheckpoint(_ frame: Range<UInt64>, listsFinished: Bool) {
-        // Messages that finished before this offset are dropped. No checkpoint retains one that finished before the previous one.
+        // Messages that finished before `droppedBefore` are dropped: no checkpoint retains those finished before the previous one.
         let droppedBefore = listsFinished ? checkpoint?.lowerBound : frame.lowerBound
         (checkpoint, isCompacted, hasFailed) = (frame, false, false)
         finished = listsFinished ? 1 : 0
@@ -122,7 +122,7 @@ extension Node {
 
     // MARK: Checkpoints
 
-    /// Whether the journal needs a checkpoint. Replicas track these times too, so that a takeover does not postpone it.
+    /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
     private mutating func isCheckpointDue(_ id: JournalID, _ now: Now) -> Bool {
         guard var usage = journals.usage(of: id), usage.finished > 0 else { return false }
         let settings = configuration.compaction
@@ -137,7 +137,7 @@ extension Node {
         usage.due = isDue ? usage.due ?? (now.instant, cluster.journals[id]?.copy.end ?? 0) : nil
         journals[id]?.usage = usage
         if usage.isUrgent || (isMostlyFinished && storage.disk.isLow) { return true }
-        // A newer checkpoint retains fewer messages, so its compacted copy may fit on a nearly full disk where the last did not.
+        // On a nearly full disk, retry with a new checkpoint: it retains fewer messages, so its smaller compacted copy may fit.
         if usage.hasFailed, !usage.isCompacted, storage.disk.isLow, now.instant >= usage.nextAttempt { return true }
         guard let due = usage.due, let owner = cluster.journals[id]?.owner else { return false }
         return now.instant - due.since >= settings.patience
@@ -149,7 +149,7 @@ extension Node {
         else { return false }
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
         guard held.isOwned, held.scan == nil, held.openStreams == 0 || has(.checkpointInStream) else { return false }
-        // Keep messages salvaged from a damaged journal until it is set aside: after a restart they must supersede its copies.
+        // Keep salvaged messages' new frames until the damaged journal is set aside: after a restart they override the old ones.
         return storage.damage.journals.isEmpty && held.retained <= configuration.compaction.capacity
     }
 
@@ -160,7 +160,7 @@ extension Node {
         retained.formUnion(uncollected.map(\.id))
         if !usage.isUrgent, journals[id]?.isSealed == false {
             // Retain recent accepts, from which a restarted node recognises resubmissions. Never list a message that an earlier
-            // checkpoint dropped: a replica might have its accept, but a gap in place of its outcome.
+            // checkpoint dropped: a replica with its accept, but a gap in place of its outcome, would take it for unfinished.
             let recent = inbound.repeats.accepts.remembered(
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
             retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
@@ -172,7 +172,7 @@ extension Node {
         journals[id]?.usage.finished += uncollected.reduce(0) { $0 + $1.size }
     }
 
-    /// A copy may have received a gap in place of the frame that finished a message. The checkpoint then finishes it.
+    /// Applies a checkpoint. If the copy has gaps, which may hide outcomes, removes the messages that the checkpoint does not list.
     mutating func fold(checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID) {
         if journals[id]?.usage.hasGaps == true, !has(.checkpointIgnored) {
             let retained = Set(retained)

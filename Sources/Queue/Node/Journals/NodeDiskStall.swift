@@ -61,7 +61,7 @@ extension Node {
     private func shouldWithdraw(stalled: Set<ReplicaID>, limit: Duration, _ now: Now) -> Bool {
         guard let lastStalled = storage.watch.lastStalled else { return false }
         if cluster.settings.disks.isWithdrawn {
-            // Replication resumes first and tests the disk, so a disk that stalls on every write never rejoins.
+            // Replication resumes before the node rejoins, and tests the disk: if writes stall again, the node stays withdrawn.
             if now.instant - lastStalled >= configuration.lease, storage.watch.waited == .zero { return false }
         } else if storage.watch.silent < limit + configuration.lease {
             // Wait one more lease: if the storage is shared, the other nodes announce their stalls by then, and no node withdraws.

@@ -4,7 +4,7 @@ package import Primitives
 
 /// The owner's view of how far the collector has copied the events in a journal's frames to the event log.
 struct EventCollection: Sendable {
-    /// Some message asks for its events to be recorded, even without a webhook.
+    /// Whether any message in the journal asks for its events to be recorded, even without a webhook.
     var hasMarkedMail = false
     var collected: UInt64 = 0
     /// The journal's end when the next checkpoint became due. That checkpoint waits until `collected` reaches this offset.
@@ -13,12 +13,12 @@ struct EventCollection: Sendable {
     var finished = Deque<(end: UInt64, id: MessageID, size: UInt64)>()
 }
 
-/// Frames are the only record of events until the collector has stored them, so until then the owner neither drops them with a
-/// checkpoint nor retires their journal (`events.md`, 'Collection').
+/// Frames are the only record of events until the collector has stored the events. Until then, the owner neither drops those frames
+/// with a checkpoint nor retires their journal (`events.md`, 'Collection').
 extension Node {
     package static let webhookKind = "webhook"
 
-    /// The journals with frames to collect, and how far these are committed and on this node's disk.
+    /// The journals to collect events from, each with its uncollected byte range that is committed and on this node's disk.
     package mutating func journalsToCollect() -> [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] {
         var found: [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] = []
         for id in journals.all where isActive(id) && awaitsCollection(id) && !journals.isScanned(id) {

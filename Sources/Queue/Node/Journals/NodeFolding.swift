@@ -134,8 +134,8 @@ extension Node {
         forgetIfFinished(key)
     }
 
-    /// Converts a retry time to this process's clock. The writer's wall clock may differ from this one, so the wait is limited to
-    /// the one that the writer chose, and to the longest retry interval.
+    /// Converts a retry time to this process's clock. The node that wrote the time may have a different wall clock, so the wait is
+    /// capped at the interval that it chose, and at the longest retry interval.
     func dueInstant(_ due: WallTime?, decidedAt: WallTime? = nil) -> Instant {
         guard let due else { return present.instant }
         let longest = (configuration.retry.max() ?? .hours(1)) * 1.1
@@ -157,7 +157,7 @@ extension Node {
             switch verb {
             case .hold:
                 queue[key].hold(recipient, removingAt: removal)
-                // A hold settles an uncertain attempt.
+                // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
                 queue[key].recipients[recipient].openAttempt = 0
             case .cancel: queue[key].finish(recipient, .cancelled)
             case .redirect: queue[key].recipients[recipient].redirect = upstream

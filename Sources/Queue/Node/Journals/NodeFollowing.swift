@@ -5,8 +5,8 @@ internal import Primitives
 /// Keeps the index up to date for journals that other nodes own, so that a takeover needs no scan (`protocol.md`, 'What
 /// a replica keeps').
 ///
-/// In two rare cases the index is rebuilt from the file: when applied frames are truncated, and when an owner loses its
-/// journal, since its index then reflects its own tries and uncommitted frames.
+/// In two rare cases the index is rebuilt from the file: when applied frames are truncated, and when an owner loses its journal,
+/// because an owner's index includes its tries in progress and its uncommitted frames.
 extension Node {
     mutating func replicated(
         _ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary], _ now: Now,

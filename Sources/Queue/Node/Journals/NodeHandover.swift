@@ -47,15 +47,15 @@ extension Node {
         for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &effects) }
     }
 
-    /// No client is still sending a message, so the journal for new mail may be released too.
+    /// Called when no client is still sending a message, so that the journal for new mail may be released too.
     mutating func sessionsEnded(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .draining else { return }
         draining.haveSessionsEnded = true
         handOver(now, &effects)
     }
 
-    /// Aborts the transactions that have not sent the final dot, and releases the journals. For unanswered dots, the
-    /// next owner waits for a late outcome.
+    /// Aborts the transactions that have not sent the final dot, and releases the journals. For a transaction whose final dot is
+    /// still unanswered, the next owner waits for a late outcome.
     mutating func drainTimedOut(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .draining else { return }
         draining.isOverdue = true

@@ -12,8 +12,8 @@ extension Node {
     private static let healingRounds = 16
     private static let mostConcurrentCopies = 128
 
-    /// Takes the next healing step for each owned journal. Steps follow from the current state, so a new owner can
-    /// continue.
+    /// Takes the next healing step for each owned journal. Each step depends only on the journal's current state, so a new owner
+    /// can continue the healing.
     mutating func heal(_ now: Now, _ effects: inout [NodeEffect]) {
         guard now.instant >= storage.nextHealing || !egress.transfers.isEmpty else { return }
         let owned = journals.all.filter { isHealed($0) }.sorted()
@@ -32,8 +32,8 @@ extension Node {
                     run(.join(id, nil), now, &effects)
                     continue
                 }
-                // Remove the lost member first. Otherwise losing the new one too would leave four replicas without a
-                // majority.
+                // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas
+                // would be left, which is no majority.
                 let isNext = owner.replicas.count < configuration.replicas
                 let set = isNext ? owner.replicas + [joining] : lack.rest
                 guard owner.isJoined(at: now.instant) || has(.joiningVotes), mayBecome(set, owner, now) else {
@@ -57,7 +57,7 @@ extension Node {
         }
     }
 
-    /// Whether another copy may start. Each has its own rate limit, so their total size is capped at 0.25 seconds at `healRate`.
+    /// Whether another copy may start. Each copy has its own rate limit, so their total size is capped at 0.25 s of `healRate`.
     private func mayCopy(_ id: JournalID, beside copying: [JournalID], owned: Int) -> Bool {
         if copying.isEmpty { return true }
         guard copying.count < min(owned / Node.healingRounds, Node.mostConcurrentCopies) else { return false }
@@ -115,7 +115,7 @@ extension Node {
         return others.first { isLost($0, now) } ?? others.first { !isPresent($0, now) } ?? others.last
     }
 
-    /// Whether a copy is gone: its node has another disk now or was forgotten, or has been silent or stalled for
+    /// Whether a member's copy is lost: its node has another disk now, was forgotten, or has been silent or stalled for
     /// `cluster.healAfter`.
     private func isLost(_ member: ReplicaID, _ now: Now) -> Bool {
         if member != configuration.replica, let since = storage.stalledSince[member] {

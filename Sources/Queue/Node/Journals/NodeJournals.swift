@@ -18,7 +18,7 @@ extension Node {
         if let next = journals.upcoming, !journals.isOwned(next),
             now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.allowance * 2
         {
-            // Its replicas are not responding, so try other ones. If it opens later, it is retired.
+            // The upcoming journal's replicas are not responding, so try other ones. If that journal opens later, it is retired.
             journals.dropUpcoming()
         }
         guard journals.upcoming == nil else { return }
@@ -159,13 +159,13 @@ extension Node {
         moveOn(now, &effects)
         if let current = journals.current, current != id { rollIfFull(now, &effects) }
         appendFirstCursor(to: id, now, &effects)
-        // Seal it if it is not for clients' mail: it is a producer's, was opened too late, or was found empty at start-up.
+        // Seal the journal unless it takes clients' mail. It may be a producer's, have opened too late, or been empty at start-up.
         sealIfUnused(id, now, &effects)
     }
 
     // MARK: Rolling and retiring
 
-    /// Opens the next journal in advance, and switches to it at the limit or when the current one is being handed over.
+    /// Opens the next journal in advance, and switches to it when the current one is full or is being handed over.
     mutating func rollIfFull(_ now: Now, _ effects: inout [NodeEffect]) {
         guard let id = journals.current, state == .serving else { return }
         let limit = egress.transfers[id] == nil ? configuration.journalLimit.bytes : 0

@@ -2,9 +2,9 @@ internal import Cluster
 internal import Journal
 package import Primitives
 
-/// Lets journals continue on their remaining copies after an operator confirms that a majority of their disks is
-/// permanently lost (`protocol.md`, 'Lost majority'). Frames that only those disks had are lost, but otherwise the
-/// journals would never get an owner.
+/// Lets journals continue on their remaining copies after an operator confirms that a majority of their disks is permanently lost
+/// (`protocol.md`, 'Lost majority'). This loses the frames that only those disks had, but without it the journals would never get
+/// an owner again.
 extension Node {
     /// The value of a forgotten disk's record if the disk also no longer counts towards majorities.
     private static let givenUp = Array("given up".utf8)

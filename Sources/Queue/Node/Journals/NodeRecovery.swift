@@ -8,7 +8,7 @@ package enum Repair: Hashable, Sendable {
     case none
     /// Truncate the file. If `isMarked`, first durably mark the copy as not whole (`protocol.md`, 'Damaged copy').
     case cut(to: UInt64, isMarked: Bool)
-    /// Leave the damaged file as it is. A single node moves its messages to another journal, and then sets it aside.
+    /// Leave the damaged file as it is. A single node moves the file's messages to another journal, then sets the file aside.
     case leave
 }
 
@@ -111,7 +111,7 @@ extension Node {
             }
         }
         storage.recovery.journals = [:]
-        // This process has restarted, and others may have, so any recent 250 may have been lost.
+        // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
         inbound.repeats.accepts.doubtAll()
         state = .serving
         describeSelf()

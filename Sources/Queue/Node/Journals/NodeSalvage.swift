@@ -10,7 +10,7 @@ struct Damage: Sendable {
     var revertedAt: Instant?
     /// The journals in which a read has failed since the process started.
     var unreadable: Set<JournalID> = []
-    /// The damaged journals whose messages are being moved, and the messages whose content is being read for that.
+    /// The damaged journals whose messages are being moved. `reaccepting` has the messages whose content is being read.
     var journals: [JournalID] = []
     var reaccepting: [Ticket: MessageKey] = [:]
     /// The accept records of the messages that are still to be moved.
@@ -151,7 +151,7 @@ extension Node {
         guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinished == 0 else { return }
         // If the target journal is gone, it has retired, so all its frames were committed.
         if let moved, let target = journals[moved.journal], target.applied < moved.end { return }
-        // Messages that an earlier process moved are committed only when their journal has been taken over.
+        // Messages that an earlier process moved count as committed only once their new journal has been taken over.
         if journals.values.contains(where: { awaitsTakeover($0) }) { return }
         journals[id] = nil
         storage.damage.journals.removeAll { $0 == id }

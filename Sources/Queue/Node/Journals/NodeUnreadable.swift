@@ -3,8 +3,8 @@ internal import Primitives
 
 /// Handles read errors in journals (`architecture.md`, 'Storage rules').
 extension Node {
-    /// At the first error, releases the journal to a node with another copy. If there is none, or the error recurs,
-    /// holds the message for an operator instead of retrying it forever.
+    /// At the first read error, releases the journal so that a node with another copy takes it over. If there is no such node, or
+    /// the error recurs, holds the message for an operator instead of retrying it forever.
     mutating func unreadable(
         _ id: JournalID, _ message: MessageID?, _ reason: String, _ now: Now, _ effects: inout [NodeEffect]
     ) {

@@ -6,7 +6,7 @@ struct ClockState: Sendable {
 
     /// False from the start until a majority of the nodes' clocks have agreed.
     var isAgreed = true
-    /// The wall clock jumped before the nodes had agreed on the time, so the due times computed at start-up are wrong.
+    /// Whether the wall clock jumped before the nodes had agreed on the time, which makes the due times from start-up wrong.
     private(set) var wasCorrected = false
     private let began: Instant
     private var steppedAt: Instant?
@@ -14,7 +14,7 @@ struct ClockState: Sendable {
 
     init(at now: Now) { (began, origin) = (now.instant, now.origin) }
 
-    /// Returns the size of the step, if the wall clock has stepped since the last call. Slow drift never adds up to a step.
+    /// Returns the size of the jump, if the wall clock has jumped since the last call. Slow drift is never reported as a jump.
     mutating func observe(_ now: Now) -> Duration? {
         let before = origin
         origin = now.origin

@@ -159,7 +159,7 @@ struct Destinations: Sendable {
     private mutating func close(_ key: DestinationKey, longest: Duration, spread: Double, at now: Instant) {
         let most = min(longest, Destinations.longestWait) * 0.8
         all[key].wait = min(max(all[key].wait * 2, Destinations.firstWait), most)
-        // Even with jitter, the wait stays below the shortest jittered value of the longest retry interval.
+        // With its jitter, this wait stays below the longest retry interval, even when jitter has shortened that interval.
         all[key].phase = .closed(until: now + all[key].wait * (0.9 + 0.2 * spread))
         awaitProbe(key)
     }
@@ -243,7 +243,7 @@ struct Destinations: Sendable {
 
     /// When `release` may next return a message.
     var nextProbe: Instant? {
-        // With no destinations, leftover heap entries need no timer. `release` skips them once there are destinations again.
+        // With no destinations, leftover entries in `probes` need no timer. A later `release` skips them.
         if isEmpty { return nil }
         return ready.isEmpty ? probes.first?.at : Instant(nanoseconds: 0)
     }
@@ -271,12 +271,12 @@ struct Destinations: Sendable {
         return nil
     }
 
-    /// Counts a job that `release` has not counted against the window: a forced one, or a further job of a released message.
+    /// Counts a job against the window when `release` has not: a forced retry, or an additional job of a released message.
     mutating func began(_ key: DestinationKey) {
         if all.contains(key) { all[key].inProgress += 1 }
     }
 
-    /// Ends a job that counted as in progress. If it was a probe with an inconclusive result, the next is due after the same wait.
+    /// Ends a job that counted as in progress. After an inconclusive probe, the next probe is due after the same wait as before.
     mutating func ended(_ key: DestinationKey, hadEvidence: Bool, at now: Instant) {
         guard all.contains(key) else { return }
         all[key].inProgress -= 1
@@ -314,7 +314,7 @@ struct Destinations: Sendable {
         return key
     }
 
-    /// Checks a few idle destinations and forgets the expired ones. At the limit, also forgets those never backed off.
+    /// Checks a few destinations and forgets the idle, expired ones. At `limit`, also forgets idle ones that are not backed off.
     private mutating func makeRoom(at now: Instant) {
         var looks = index.count < Destinations.limit ? 2 : 8
         while looks > 0, let key = known.popFirst() {

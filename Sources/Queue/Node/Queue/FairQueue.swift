@@ -5,10 +5,10 @@ struct FairKey: Hashable, Sendable {
     var author: UInt32 = 0
 }
 
-/// A hierarchical round-robin queue: users take turns, within a user its authors do, and within an author its destinations.
+/// A hierarchical round-robin queue: it rotates among users, among each user's authors, and among each author's destinations.
 ///
-/// The groups form a tree. The children of a group are linked in a ring, and each leaf has a list of elements, oldest first. A
-/// new group joins at the end of its round and an empty one is removed, so memory is proportional to what waits. Every
+/// The groups form a tree. The children of a group are linked in a ring, and each leaf has a list of elements, oldest first. A new
+/// group joins at the end of its round and an empty one is removed, so memory is proportional to the number of elements. Every
 /// operation takes constant time, including removal from the middle.
 struct FairQueue<Element: Sendable>: Sendable {
     /// Identifies an element while it is queued. It never refers to a later element in the same slot.

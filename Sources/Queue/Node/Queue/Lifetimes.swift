@@ -8,7 +8,7 @@ struct Lifetimes: Sendable {
     private var nullSenderLifetime: Duration
     /// Nil if no delay warnings are sent.
     private var delayWarning: Duration?
-    /// The shortest of all lifetimes and the time until a delay warning.
+    /// The minimum of all configured lifetimes and `delayWarning`.
     private var shortest: Duration
 
     init(_ configuration: NodeConfiguration) {
@@ -22,7 +22,7 @@ struct Lifetimes: Sendable {
     /// False while the message is too young to expire or need a warning on any route.
     func mayBeOver(_ message: borrowing Message, _ now: Now) -> Bool { now.wall - message.start >= shortest }
 
-    /// - Parameter route: The route's own lifetime, if any. It can shorten that of null-sender mail, but not extend it.
+    /// - Parameter route: The route's own lifetime, if any. For null-sender mail, it can only shorten the lifetime.
     func lifetime(of message: borrowing Message, route: Duration?) -> Duration {
         guard message.reversePath == nil else { return route ?? lifetime }
         return min(nullSenderLifetime, route ?? nullSenderLifetime)

@@ -16,13 +16,13 @@ struct Message: ~Copyable, Sendable {
     let messageIDField: [UInt8]
     let accepted: WallTime
     private let storedSize: UInt32
-    /// The distance from the content's first run to the accept frame; 0 unless that frame has header fields.
+    /// The byte distance from the content's first range to the accept frame; 0 unless that frame stores header fields.
     private var acceptDistance: Int32 = 0
     /// The routes whose message-level conditions this message satisfies.
     var marks: Router.Marks = 0
     /// The upstreams whose rejection or block made the message wait for its next try.
     var awaited: Router.Mask = 0
-    /// The upstreams of its stalled recipients' routes.
+    /// The upstreams on the routes of the message's stalled recipients.
     var stalledBy: Router.Mask = 0
     private var exception: Exception?
     var recipients: Recipients
@@ -30,7 +30,7 @@ struct Message: ~Copyable, Sendable {
     var isUncertain = false
     /// Whether a delay warning was sent, or none is wanted.
     var hasWarned: Bool
-    /// Whether the message is listed in `UpstreamWaits`, and in `StalledMessages`.
+    /// Whether the message is listed in `UpstreamWaits` and in `StalledMessages`, respectively.
     var isInUpstreamWaits = false
     var isInStalledMessages = false
     /// Whether a recipient waits for its route's delivery window to open.
@@ -115,7 +115,7 @@ struct Message: ~Copyable, Sendable {
 
     var size: UInt64 { UInt64(storedSize) }
 
-    /// The offset of the accept frame, if it may have stored fields. Most of them are not kept in memory.
+    /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.
     var acceptFrame: UInt64? {
         acceptDistance == 0 ? nil : firstRun.offset &+ UInt64(truncatingIfNeeded: acceptDistance)
     }
@@ -134,7 +134,7 @@ struct Message: ~Copyable, Sendable {
         }
     }
 
-    /// The requested send time, corrected if the accepting clock was ahead. A relative delay then uses only the monotonic clock.
+    /// The send time to check on the wall clock. If the accepting clock was ahead, a relative delay uses only the monotonic clock.
     func requestedStart(_ now: Now) -> WallTime {
         guard accepted > now.wall else { return start }
         guard case .until(let time) = options.hold else { return now.wall }
@@ -224,7 +224,7 @@ struct Message: ~Copyable, Sendable {
         unfinished -= 1
     }
 
-    /// A message with more recipients keeps an index of its parked entries, so that parking need not search them.
+    /// A message with more recipients than this keeps an index of its parked entries, so that parking needs no linear search.
     private static let mostSearchedRecipients = 32
 
     /// The entry under which recipients at this domain (an `Address.destinationKey`) are already parked, if any.
@@ -340,7 +340,7 @@ extension Message {
     /// Every unfinished recipient is cancelled.
     var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinished) }
 
-    /// Holds a recipient. With a time, the recipient counts as cancelled and is removed then.
+    /// Holds a recipient. If `time` is given, the recipient counts as cancelled and is removed at that time.
     mutating func hold(_ recipient: Int, removingAt time: Now?) {
         if let time {
             let removal = Removal(at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
@@ -402,8 +402,8 @@ struct Job: Sendable {
     var fairKey: FairKey
     var priority: Int8 = 0
     var place = Place.unplaced
-    /// The backed-off destination whose window the job counts against, and whether the job has produced a result for
-    /// it.
+    /// The backed-off destination whose concurrency window this job counts against. `hasEvidence` says whether the job has shown
+    /// that destination to work or to defer.
     var countedBy: DestinationKey?
     var hasEvidence = false
     /// The job's position in its lane, while it is ready.
@@ -427,7 +427,7 @@ struct Job: Sendable {
     var greylisting: Greylisting?
     /// How often the job was repeated in this try because of a concurrency limit.
     var concurrencyRetries: UInt8 = 0
-    /// The reply for the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
+    /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
     @Rare var lack: Reply? = nil
 }
 

@@ -179,7 +179,7 @@ extension Node {
                 waitForOpening(&due, of: key, now)
                 queue.schedule(key)
             }
-            // If a suppression lookup delays the try, it resumes with these recipients forced, or they would be parked again.
+            // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
             guard isActive, !due.isEmpty, !awaitsLookup(key, forcing: due, &effects) else {
                 waits.destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
                 continue
@@ -191,8 +191,8 @@ extension Node {
     /// Finding the recipients of a parked entry visits all recipients of its message, so large messages use more budget.
     private func searchCost(of key: MessageKey) -> Int { queue[key].recipients.count / 10 }
 
-    /// Counts a failed probe as a try of the parked messages: expires the next one whose lifetime had ended, or sends
-    /// its delay warning. Returns false if there is none.
+    /// Counts a failed probe as a try of the parked messages: expires the oldest one if its lifetime has ended, or sends its delay
+    /// warning if one is due. Returns false if no message needs either.
     private mutating func giveUpOldest(
         _ probe: FailedProbe, budget: inout Int, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
@@ -209,7 +209,7 @@ extension Node {
                 queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, clock, now)
             guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }
             for job in claimJobs(of: takeParked(entry, of: key, now), key, begun: probe.begun, now) {
-                // This job only reports the expiry or warning, so it is no probe. After a warning the mail is parked again.
+                // This job only reports the expiry or warning, so it is not a probe. After a warning the mail is parked again.
                 uncount(job)
                 let verdict = isOver ? Verdict.expired(probe.reply) : .stillWaiting(probe.reply)
                 end(job, with: queue.jobs[job].recipients.map { ($0, verdict) }, now, &effects)

@@ -40,7 +40,7 @@ extension Node {
         }
         let pending = PendingCommand(ticket: ticket, command: command, targets: targets)
         switch command.verb {
-        // Sending early must survive a restart, so it needs a frame.
+        // `retry` sends a scheduled message early. That must survive a restart, so it is written as a `release` frame.
         case .retry where queue[key].isScheduled: release(key, pending, now, &effects)
         case .retry: effects.append(.commandAnswer(ticket, retry(targets, of: key, now, &effects)))
         case .release: release(key, pending, now, &effects)
@@ -168,7 +168,7 @@ extension Node {
         let command = pending.command
         let asker = Asker(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
         queue[key].pendingCommand = nil
-        // `stopJobs` also stopped the recipients that the command does not apply to.
+        // Reschedule the message, because `stopJobs` also stopped the recipients that the command does not apply to.
         defer { if queue.contains(key) { queue.schedule(key) } }
         let left = pending.targets.filter { !queue[key].recipients[$0].isFinished }
         guard !left.isEmpty else {
@@ -199,8 +199,8 @@ extension Node {
         }
     }
 
-    /// Appends a command's frame and applies it in memory without waiting for the commit, so that no try contradicts it and an
-    /// earlier command's commit cannot undo it. An attempt that it allows follows it in the journal, and so commits later.
+    /// Appends a command's frame and applies it in memory before the commit, so that no try contradicts the command and no earlier
+    /// command's commit undoes it. Any attempt that the command allows comes later in the journal, and so commits later.
     private mutating func append(
         _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey, _ asker: Asker?,
         _ now: Now, _ effects: inout [NodeEffect]
@@ -295,7 +295,7 @@ extension Node {
         // The retry time that was set for the former upstream no longer applies.
         case .redirect: if !queue[key].isScheduled { makeDue(targets, of: key, now) }
         default:
-            // A recipient cancelled with a grace period was logged then. Skip it when a second `cancel` removes it permanently.
+            // Recipients cancelled with a grace period were logged at that time, so do not log their permanent removal again.
             let isRemoval = verb == .cancel && record.removal == nil
             let text = Array("\(record.by): \(record.reason)".utf8)
             for recipient in targets where !isRemoval || queue[key].removal(of: recipient) == nil {

@@ -46,7 +46,7 @@ extension Node {
             (urgent, due) = (Set(due).intersection(forced).sorted(), Set(due).subtracting(forced).sorted())
         }
         if router.hasWindows { waitForOpening(&due, of: key, now) }
-        // Keep waiting for the upstreams if no recipient is due yet.
+        // Stop waiting for upstreams to recover only if a recipient is due now.
         if !due.isEmpty || !urgent.isEmpty { queue[key].awaited = 0 }
         if !waits.destinations.isEmpty { park(&due, of: key, now) }
         if !urgent.isEmpty { due += urgent }
@@ -224,7 +224,7 @@ extension Node {
         case .exhausted where isUntried && job.lacking != 0:
             refuseForLack(key, now, &effects)
         case .exhausted where job.tried == 0:
-            // The configuration has no upstream for it, but that may change before the message expires.
+            // No configured upstream can take the job, but the configuration may change before the message expires.
             let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
             postpone(key, until: now.instant + Node.unroutableRetry, reply, now, &effects)
         case .noneTrusted(let probe) where job.tried == 0:
@@ -317,7 +317,7 @@ extension Node {
             let standing = queue.jobs[key].standing
             outbound.lanes[lane].remove(key, at: standing)
             leaveLane(key, lane)
-            // Later jobs for the same domain may have used up their turns to open a connection, so give the first a new turn.
+            // The domain's other jobs may no longer be queued for opening a connection, so queue its first job for that again.
             if case .domain(let line, _, _, _) = standing { renewTurn(at: line, lane) }
         case .unplaced: break
         case .running, .settling: return false
@@ -327,7 +327,7 @@ extension Node {
 
     /// The retry interval after this many tries on a route, with ±10 % jitter.
     ///
-    /// - Parameter age: The message's age. It caps the interval, so that early tries, as after a reload, do not lengthen it.
+    /// - Parameter age: The message's age. It caps the interval, so that extra tries, as after a reload, do not lengthen the wait.
     mutating func retryWait(tries: UInt32, age: Duration, route: Int?) -> Duration {
         let steps = route.flatMap { router.retry(route: $0) } ?? configuration.retry
         var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)

@@ -3,9 +3,8 @@ internal import Routing
 
 /// Messages that were deferred because of an upstream's state or Baton's account there, and not because of the message.
 ///
-/// They are retried ahead of schedule when the cause ends: an operator resets the upstream, it is ejected, or it
-/// accepts mail again. While an upstream denies access, a different waiting message is tried there each
-/// minute.
+/// They are retried ahead of schedule when the cause ends: an operator resets the upstream, the upstream is ejected, or it accepts
+/// mail again. While an upstream denies access, a different waiting message is tried there each minute.
 struct UpstreamWaits: Sendable {
     static let probeInterval = Duration.minutes(1)
 
@@ -20,8 +19,8 @@ struct UpstreamWaits: Sendable {
     /// The upstreams to which mail could not fail over, because they were down or disabled.
     var missed: Router.Mask = 0
 
-    /// Retries the waiting mail after the upstream has granted access again. At most once a minute, since some may be
-    /// refused again.
+    /// Retries the waiting mail after the upstream has granted access again. This happens at most once a minute, since some of the
+    /// mail may be refused again. Returns false if it is too soon.
     @discardableResult
     mutating func tryRefused(by lane: Int, _ now: Now) -> Bool {
         if let last = lastRetried[lane], now.instant - last < UpstreamWaits.probeInterval { return false }

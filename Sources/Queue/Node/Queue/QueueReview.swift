@@ -1,15 +1,14 @@
 internal import Primitives
 internal import SMTP
 
-/// A pass over the queue after a change that may concern any message. Each turn of the loop does a part of it.
+/// A pass over the queue after a change that may affect any message. Each turn of the event loop does part of the pass.
 struct QueueReview: Sendable {
     /// The most slots checked in one turn.
     static let perTurn = 1000
 
     /// Counts the changes of upstreams, routes and rules. Each job has the generation in which it was made.
     var generation: UInt32 = 0
-    /// The generation of the last change of upstreams or routes, and of the last change of each recipient domain's
-    /// rules.
+    /// The generation in which upstreams or routes last changed. `rulesChanged` holds the same for each recipient domain's rules.
     var routesChanged: UInt32 = 0
     var rulesChanged: [String: UInt32] = [:]
     /// The slots that remain to be checked.
@@ -81,7 +80,7 @@ extension Node {
         for key in scheduled {
             let before = queue[key].nextDue
             queue[key].scheduleStart(now)
-            // Reschedule only if the message is now due earlier. Otherwise its old entry fires early and reschedules it.
+            // Reschedule only if the message is now due earlier. If it is due later, its old timer fires first and reschedules it.
             if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
         }
         for key in awaitingOpening { queue.endWaitForOpening(of: key, now) }

@@ -94,7 +94,7 @@ extension Recipient {
         set { if newValue != redirect { change { $0.redirect = newValue } } }
     }
 
-    /// When an operator last released the recipient. Rules that are older no longer hold it.
+    /// When an operator last released the recipient. Rules created before that time no longer hold the recipient.
     var released: WallTime {
         get { exception?.released ?? WallTime(milliseconds: 0) }
         set { if newValue != released { change { $0.released = newValue } } }

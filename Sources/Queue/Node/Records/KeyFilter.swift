@@ -1,6 +1,6 @@
-/// A Bloom filter that grows: it tells without reading the disk that most keys are not in the store.
+/// A growable Bloom filter. It rules out most keys that are not in the store, without reading the disk.
 ///
-/// It takes 2 to 4 bytes per key. Each layer wrongly contains about one key in a thousand. Keys cannot be removed.
+/// It takes 2 to 4 bytes per key. Each layer has a false positive rate of about one in a thousand. Keys cannot be removed.
 package struct KeyFilter: Sendable {
     package struct Hash: Sendable {
         fileprivate let first: UInt64

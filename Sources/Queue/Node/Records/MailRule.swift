@@ -21,14 +21,14 @@ package struct MailRule: Hashable, Sendable {
     package enum Action: Hashable, Sendable {
         /// Reject the mail at MAIL, or at RCPT if the subject is a destination.
         case reject
-        /// Accept the mail, and hold it before its first try. A rule for a destination holds it before any try.
+        /// Accept the mail, but hold it before its first try. A rule for a destination also holds mail before a retry.
         case hold
         /// Use this upstream instead of the route, at each try.
         case redirect(upstream: String)
     }
 
     package static let prefix = "rule/"
-    /// The most rules in the cluster. Operators must be able to read through them.
+    /// The most rules in the cluster. The limit keeps the list short enough for an operator to read.
     package static let maximumCount = 1000
 
     package var subject: Subject

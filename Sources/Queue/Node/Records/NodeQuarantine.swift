@@ -10,7 +10,7 @@ struct QuarantineState: Sendable {
     var unrecorded: [RecordWrite] = []
 }
 
-/// Quarantines a message or request that crashed a node, so that it cannot crash the next (`architecture.md`, 'Crashes').
+/// Quarantines a message or request that crashed a node, so that it cannot crash another node (`architecture.md`, 'Crashes').
 extension Node {
     /// Records the crashes of earlier processes. Call it after the records are recovered, and before `start`.
     ///
@@ -53,7 +53,7 @@ extension Node {
             loadQuarantine(now)
             let items = shared.quarantine.current.items
             if items != before.items { effects.append(.quarantineChanged(items)) }
-            // A quarantined message whose hold failed is not scheduled, so schedule it when it is released.
+            // A quarantined message that could not be held has no due time, so schedule it when its quarantine ends.
             for id in before.items.subtracting(items).sorted() {
                 if let key = ownMessage(id) { queue.schedule(key) }
             }

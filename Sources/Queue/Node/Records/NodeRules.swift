@@ -28,8 +28,8 @@ extension Node {
         applyNewRules(since: before, now, &effects)
     }
 
-    /// Routes queued and stalled mail again if its destination's or sender's rule has changed. Deferred mail meets the rule at its
-    /// next try, and running transactions continue.
+    /// Routes queued and stalled mail again if its destination's or sender's rule has changed. For deferred mail the rule is
+    /// applied at the next try, and running transactions continue.
     private mutating func applyNewRules(since before: MailRules, _ now: Now, _ effects: inout [NodeEffect]) {
         var domains: Set<String> = []
         for key in Set(before.all.keys).union(shared.rules.all.keys) where before.all[key] != shared.rules.all[key] {
@@ -42,7 +42,7 @@ extension Node {
         for domain in domains { waits.review.rulesChanged[domain] = waits.review.generation }
         waits.review.jobs = 0..<queue.jobs.places
         waits.stalled.look(returned: .max)
-        // A sender may be held while a transaction is being settled, so its jobs are reviewed in the next turn.
+        // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
         reviewJobs(now, &effects)
         attendStalled(now, &effects)
@@ -114,8 +114,8 @@ extension Node {
         }
     }
 
-    /// The rule that holds this recipient, if any. A rule does not apply to a recipient that was released after it was
-    /// made.
+    /// The rule that holds this recipient, if any. A rule does not apply to a recipient that an operator released after the rule
+    /// was created.
     private func hold(on recipient: Recipient, of key: MessageKey, _ now: Now) -> MailRule? {
         guard !shared.rules.isEmpty else { return nil }
         if let rule = senderHold(on: recipient, of: key) { return rule }

@@ -24,7 +24,7 @@ extension Node {
         static let recorded = ["count", "spent", "warmup"]
     }
 
-    /// The longest time between two runs of `shareRouting`. A standalone node uses it while no mail waits for a limit.
+    /// The longest time between two runs of `shareRouting`. A standalone node uses this interval while no mail waits for a limit.
     private static let longestInterval = Duration.seconds(1)
     /// For this long after its start, a node assumes that the listed peers are running even if it has never met them.
     private static let discoveryTime = Duration.seconds(5)

@@ -49,8 +49,8 @@ struct SuppressionIndex: Sendable {
     func mayContain(_ key: String) -> Bool { state == .loading || isBehind || filter.mayContain(KeyFilter.Hash(key)) }
 }
 
-/// From cluster version 2 on, the suppression list is in the store (`store.md`). Before a check, the caller looks the address up
-/// there, unless the Bloom filter rules it out, and passes the result in.
+/// From cluster version 2 on, the suppression list is in the store (`store.md`). Before a suppression check, the caller looks the
+/// address up in the store, unless the Bloom filter rules the address out, and passes the result to the node.
 extension Node {
     mutating func handle(_ event: SuppressionEvent, _ now: Now, _ effects: inout [NodeEffect]) {
         switch event {
@@ -86,7 +86,7 @@ extension Node {
             .filter { shared.suppressions.index.mayContain($0) }
     }
 
-    /// A resend may come hours after the check at submission, so it is checked again.
+    /// Whether to check suppressions before each try. That includes resends, which may come hours after the check at submission.
     mutating func checksSuppressionsAtTry(_ key: MessageKey) -> Bool {
         configuration.suppressions.check == .routing || queue[key].wasResent && configuration.suppressions.check != .off
     }

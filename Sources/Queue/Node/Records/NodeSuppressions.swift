@@ -5,7 +5,7 @@ package import SMTP
 struct SuppressionNotes: Sendable {
     /// The keys of addresses that have had one hard bounce without a conclusive status code.
     var bouncedOnce: Set<String> = []
-    /// The number of suppressions in force, the time of that count, and the records' change count then.
+    /// The number of suppressions in force, when they were counted, and `ClusterRecords.changes(ofKind:)` at that time.
     var count = 0
     var countedAt: Instant
     var changes: UInt64 = 0
@@ -44,8 +44,8 @@ extension Node {
 
     /// Suppresses an address after a permanent rejection of the class `bad-recipient`.
     ///
-    /// One bounce suffices if its code says that the mailbox does not exist (RFC 3463: X.1.1, X.1.3, X.1.6, X.1.10,
-    /// X.2.1), or if the upstream confirms that. Otherwise this node must see a second one, because a reply's text alone can be misleading.
+    /// One bounce suffices if its code says that the mailbox does not exist (RFC 3463: X.1.1, X.1.3, X.1.6, X.1.10, X.2.1), or if
+    /// the upstream reports a hard bounce. Otherwise this node must see a second bounce, because a reply's text alone can mislead.
     mutating func hardBounced(
         _ address: Address, _ reply: Reply, upstream: String, user: String = "", isConfirmed: Bool = false,
         expiry: Duration? = nil, _ now: Now,
@@ -167,7 +167,7 @@ extension Node {
     ///
     /// The outcome is committed before the client's 250, so every later owner of the journal obeys it, whatever its version.
     ///
-    /// - Parameter content: What follows the submission's prefix; of a streamed message, only the header.
+    /// - Parameter content: The message content after the submission's `prefix`; for a streamed message, only the header.
     mutating func bounceSuppressed(
         of key: MessageKey, _ submission: Submission, content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
     ) {

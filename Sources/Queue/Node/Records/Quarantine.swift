@@ -2,8 +2,8 @@ package import Cluster
 package import Crashes
 package import Primitives
 
-/// The recorded crashes, and with them the items in quarantine. Each is a cluster record `crash/ID/NODE`, which every release
-/// replicates, so quarantine needs no finalized cluster.
+/// The recorded crashes, and the items that they put in quarantine. Each crash is a cluster record `crash/ID/NODE`. Every release
+/// replicates such records, so quarantine works without finalizing a cluster version.
 package struct Quarantine: Sendable {
     package struct Entry: Hashable, Sendable {
         package let id: ULID
@@ -17,8 +17,8 @@ package struct Quarantine: Sendable {
 
         package var release: [RecordWrite] { crashes.map { RecordWrite(key: $0.key, value: nil) } }
 
-        /// The writes that mark the item as cancelled. The records stay, because readers must skip its frames while any
-        /// file has them.
+        /// The writes that mark the item as cancelled. The crash records are kept, because readers must skip the item's frames for
+        /// as long as any journal file contains them.
         package func cancellation(at now: WallTime) -> [RecordWrite] {
             crashes.map { crash in
                 var crash = crash
@@ -52,8 +52,8 @@ package struct Quarantine: Sendable {
 
     /// The record of a new crash.
     ///
-    /// After a first crash, a request is refused only briefly, because it may have been in progress by coincidence. A second crash
-    /// on the same request rules that out.
+    /// After a first crash, a request is refused only briefly, because it may just have been in progress when something else
+    /// crashed the node. A second crash on the same request rules out such a coincidence.
     static func record(of crash: Crash, isRepeat: Bool, at now: WallTime) -> RecordWrite {
         let duration: Duration? =
             switch crash.item?.kind {

@@ -43,8 +43,8 @@ package struct Suppression: Hashable, Sendable {
         self.until = until
     }
 
-    /// The record's key. It ignores case in the local part too: few systems distinguish it, and mailing someone who has
-    /// complained is the greater harm.
+    /// The record's key. It ignores case in the local part too: few systems are case-sensitive there, and mailing someone who has
+    /// complained does more harm than suppressing a different mailbox.
     package static func key(_ address: String) -> String { prefix + address.lowercased() }
 
     /// Nil for a record that this version does not understand.
@@ -75,7 +75,7 @@ package struct Suppression: Hashable, Sendable {
         return RecordWrite(key: Suppression.key(address), value: texts.bytes, expiry: until)
     }
 
-    /// Whether Baton added the entry. No one field proves it: imported entries have causes, and an operator may be named "baton".
+    /// Whether Baton added the entry. It checks several fields, as imports have causes too and an operator may be named "baton".
     package var isAutomatic: Bool { by == Node.ownName && cause != .hand && !upstream.isEmpty && until != nil }
 
     /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.

@@ -2,7 +2,7 @@ package import Cluster
 internal import Primitives
 
 /// A change that Baton itself makes to the suppression list. Its effect depends on the existing entries, so it is evaluated
-/// where those are: in the cluster records, or in the store.
+/// wherever the list is kept: in the cluster records, or in the store.
 package enum SuppressionChange: Sendable {
     /// Adds the entry, unless the address is already suppressed for about as long.
     case add(Suppression)

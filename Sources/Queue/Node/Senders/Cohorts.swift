@@ -16,7 +16,7 @@ struct Cohorts: Sendable {
     }
 
     static let maximumCount = 64
-    /// The send time in a report can be this many seconds later than the try.
+    /// The most seconds by which the send time in a report can be later than the time of the try.
     private static let commitDelay = 2
 
     /// Oldest first. A cohort lasts until the next one starts. Times are Unix seconds.
@@ -53,7 +53,7 @@ struct Cohorts: Sendable {
 
     mutating func keep(_ times: ClosedRange<Int>) { all.removeAll { !times.contains($0.start) } }
 
-    /// Finds consecutive cohorts, including the one at `index`, in which `measure` reaches both the count and the rate.
+    /// Finds consecutive cohorts, including the one at `index`, whose `measure` totals at least `least` and `rate` of the tries.
     func run(around index: Int, count least: Int, rate: Double, of measure: (Counts) -> Int) -> (count: Int, of: Int)? {
         var (end, count, tried) = (0, 0, 0)
         for start in 0...index {

@@ -12,7 +12,7 @@ package struct ContentSketch: Sendable {
     private var unreadHeader = 0
     private var partialLine: [UInt8] = []
 
-    /// Reads the header, which must be in the first piece. Pass that piece to `add` too.
+    /// Reads the header, which must be complete in the message's first piece. The caller must then pass that piece to `add`.
     package init(header piece: [UInt8]) {
         var (isSubject, length) = (false, 0)
         _ = ContentSketch.lines(of: piece[...]) { line in
@@ -41,7 +41,7 @@ package struct ContentSketch: Sendable {
         (unreadHeader, partialLine) = (0, Array(text.dropFirst(end).prefix(1000)))
     }
 
-    /// Hashes a complete message with tracking links. Their tokens differ per copy, so only its size and other text are used.
+    /// Hashes a complete message with tracking links. The links differ per copy, so it hashes only the size and the other text.
     package mutating func add(tracked message: [UInt8]) {
         body = CRC32C(UInt32(truncatingIfNeeded: (message.count - unreadHeader) / 64))
         for part in MessageText.all(in: message) {

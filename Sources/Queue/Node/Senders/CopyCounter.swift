@@ -1,6 +1,6 @@
 /// Counts the copies of one message to one recipient, by their hash, in tables of a fixed size.
 ///
-/// Each count is a leaky bucket that loses a little more than one copy per minute, so a cron job never fills it.
+/// Each count is a leaky bucket that drains slightly more than one copy per minute, so a per-minute cron job never fills it.
 struct CopyCounter: Sendable {
     private struct Bucket {
         var key: UInt64 = 0
@@ -22,7 +22,7 @@ struct CopyCounter: Sendable {
     private var seen: [UInt32] = []
     private var buckets: [Bucket] = []
 
-    /// Records the hash, and returns whether it was seen recently. This cheap filter spares most messages any further work.
+    /// Records the hash, and returns whether it was seen recently. This cheap filter lets most messages skip the counting.
     mutating func recurs(_ key: UInt64) -> Bool {
         if seen.isEmpty { seen = Array(repeating: 0, count: 1 << 17) }
         let (slot, tag) = (Int(key >> 47), UInt32(truncatingIfNeeded: key))
@@ -52,7 +52,7 @@ struct CopyCounter: Sendable {
         if !buckets.isEmpty, buckets[slot].key == key, buckets[slot].start < time { buckets[slot] = Bucket() }
     }
 
-    /// The key's bucket; nil if another key has it. Each collision drains the bucket a little, so the more frequent key wins.
+    /// The key's bucket; nil if another key occupies it. Each collision drains the bucket a little, so the more frequent key wins.
     private mutating func slot(of key: UInt64, at time: Double) -> Int? {
         if buckets.isEmpty { buckets = Array(repeating: Bucket(), count: 1 << 13) }
         let slot = Int(key >> 51)

@@ -6,7 +6,7 @@ internal import SMTP
 
 /// Feeds the `SenderWatch`, and turns its findings into warnings and rules.
 extension Node {
-    /// With this many loops or broadcasts of one sender on hold, the next finding holds all of its mail.
+    /// Once a sender has this many holds for mail loops or broadcasts, the next finding holds all of that sender's mail.
     private static let partialHoldsPerSender = 10
 
     var watchesSenders: Bool { configuration.senderReputation.policy != .off }
@@ -59,8 +59,8 @@ extension Node {
 
     // MARK: Bounces and complaints
 
-    /// Counts a transaction's recipients whatever their replies, so that an outage that defers the valid ones does not raise
-    /// the bounce rate.
+    /// Counts a transaction's recipients as tried, whatever their replies. Otherwise an outage that defers the valid recipients
+    /// would raise the bounce rate.
     mutating func countTried(_ handed: LaneConnection.Handed, of key: MessageKey, _ now: Now) {
         var tried = handed.recipients.count
         if !configuration.recipients.archive.isEmpty {
@@ -111,7 +111,7 @@ extension Node {
             .part(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
     }
 
-    /// Nil for an exempt sender.
+    /// The scope under which this sender's mail is counted; nil if the sender is exempt or senders are not watched.
     private func watched(user: String, client: String) -> SenderScope? {
         let settings = configuration.senderReputation
         if user.isEmpty, let address = IPAddress(client: client),

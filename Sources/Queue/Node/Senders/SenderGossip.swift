@@ -1,7 +1,7 @@
 internal import Primitives
 
-/// The gossip record `senders`: a node's latest counts, in numbered batches. Gossip delivers only a record's newest value, so
-/// each value repeats the batches before it.
+/// The gossip record `senders`: a node's latest counts, in numbered batches. Gossip delivers only a record's newest value, so each
+/// value also repeats the most recent earlier batches.
 package struct SenderGossip: Sendable {
     package struct News {
         var entries: [SenderWatch.Entry] = []

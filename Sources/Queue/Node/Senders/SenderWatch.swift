@@ -7,7 +7,7 @@ internal import Primitives
 struct SenderWatch: Sendable {
     struct Finding: Sendable {
         var reason: String
-        /// Whether the policy `hold` applies.
+        /// Whether the finding is severe enough to hold the sender's mail under the policy `hold`.
         var isSevere = false
         /// When the warning expires, unless the problem is detected again.
         var until: Instant
@@ -63,7 +63,7 @@ struct SenderWatch: Sendable {
         gossip.add(entry)
     }
 
-    /// The broadcast to which a reported message belongs, or else its sender. If `journal` is nil, it is inferred from `sentAt`.
+    /// The scope of a reported message: its broadcast, or else its sender. Without `journal`, the broadcast is found by `sentAt`.
     func scope(of sender: SenderScope, journal: JournalID?, sentAt: WallTime) -> SenderScope {
         guard journal == nil else {
             return cohorts[sender.part(broadcast: journal)] == nil ? sender : sender.part(broadcast: journal)
@@ -72,7 +72,7 @@ struct SenderWatch: Sendable {
         return running.max { $0.value.tried < $1.value.tried }?.key ?? sender
     }
 
-    /// - Parameter scope: The sender and the recipient.
+    /// - Parameter scope: The sender's mail to the recipient of this copy.
     mutating func count(copy content: UInt64, date: Int32?, _ scope: SenderScope, nodes: Int, at now: Now) {
         let key = nameKey("\(content) \(scope.words)".utf8)
         copies.forget(key, before: now.seconds - Double(now.wall.milliseconds - release(of: scope).milliseconds) / 1000)
@@ -130,7 +130,7 @@ struct SenderWatch: Sendable {
 
     mutating func find(_ scope: SenderScope, _ reason: String, isSevere: Bool, at now: Now) {
         if isSevere { urgent.append((scope, reason)) }
-        // Mail loops get only a tenth of the limit, so that they cannot crowd out findings about whole senders.
+        // Mail loops get only a tenth of `maximumFindings`, so that they cannot crowd out findings about whole senders.
         let limit = SenderWatch.maximumFindings / (scope.to == nil ? 1 : 10)
         guard findings[scope].map({ isSevere || !$0.isSevere }) ?? (findings.count < limit) else { return }
         findings[scope] = Finding(reason: reason, isSevere: isSevere, until: now.instant + .hours(1))
@@ -148,7 +148,7 @@ struct SenderWatch: Sendable {
         releases.isEmpty ? .epoch : max(releases[scope] ?? .epoch, releases[scope.sender] ?? .epoch)
     }
 
-    /// Drops what is outdated. Returns the volumes of an hour that has just ended.
+    /// Drops outdated findings and counts. If an hour has just ended, returns each sender's recipient count for that hour.
     mutating func expire(at now: Now) -> [SenderScope: Int] {
         findings = findings.filter { $0.value.until > now.instant }
         guard hour != now.wall.unixSeconds / 3600 else { return [:] }

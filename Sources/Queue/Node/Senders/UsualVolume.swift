@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// A sender's busiest recent hour: the cluster record `volume/SENDER`.
+/// A sender's highest recent number of recipients in one hour: the cluster record `volume/SENDER`.
 struct UsualVolume: Equatable {
     static let kind = "volume"
     /// Long enough to remember a monthly newsletter.
@@ -28,7 +28,7 @@ struct UsualVolume: Equatable {
         now.unixSeconds - since >= 86400 && recipients >= max(UsualVolume.leastUnusual, 5 * peak)
     }
 
-    /// A peak that is not reached again within `memory` is halved.
+    /// Records an hour's recipient count. A peak that is not exceeded within `memory` is halved.
     mutating func add(hour recipients: Int, at now: WallTime) {
         guard recipients > peak || .seconds(now.unixSeconds - time) > UsualVolume.memory else { return }
         (time, peak) = (now.unixSeconds, max(recipients, peak / 2))

@@ -47,7 +47,7 @@ package struct UpstreamTrust: Sendable {
     package var trust: Int
     /// Whether feedback reports the delivery status of the upstream's mail.
     package var hasFeedback: Bool
-    /// The requested provider, or else all with notable results, lowest trust first.
+    /// The requested provider, or else all providers with notable results, lowest trust first.
     package var providers: [Provider]
     package var limits: [LimitUse]
     package var spent: Cost.Spent

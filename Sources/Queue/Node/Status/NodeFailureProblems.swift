@@ -85,7 +85,7 @@ extension Node {
             you: "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
     }
 
-    /// Reported once a bounce storm has held mail. After the storm, it lasts while mail is held, up to a day after the last hold.
+    /// Reports a bounce storm that has held mail. The report stays while mail is held, up to a day after the storm's last hold.
     func stormProblem(_ lane: Int, hasHeldMail: Bool, at now: Now) -> Problem? {
         let results = outbound.lanes[lane].results
         let isStorm = results.isBounceStorm(at: now.instant)

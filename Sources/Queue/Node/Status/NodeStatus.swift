@@ -37,7 +37,7 @@ package struct NodeStatus: Sendable {
 
     package struct JournalStatus: Sendable {
         package enum Role: String, Sendable {
-            /// `blind` means that the node cannot use its copy, which is from a newer version or damaged.
+            /// `blind` means that the node cannot use its copy, because the copy is damaged or was written by a newer version.
             case owner, takingOver = "taking over", claiming, replica, blind
         }
 
@@ -104,8 +104,8 @@ package struct NodeStatus: Sendable {
     package var upstreams: [UpstreamStatus]
     /// The pairs of upstream and provider with a reduced reputation.
     package var trust: [PairTrust]
-    /// The backed-off destinations with the most parked messages: at most `destinationsShown` of all
-    /// `destinationsDeferred`.
+    /// The backed-off destinations with the most parked messages, at most `destinationsShown` of them. `destinationsDeferred` is
+    /// the number of all backed-off destinations.
     package var destinations: [DestinationStatus] = []
     package var destinationsDeferred = 0
     /// The number of parked messages, each counted once per destination.
@@ -119,7 +119,7 @@ package struct NodeStatus: Sendable {
     package var disabledUpstreams: [String]
     package var rules: [MailRule] = []
     package var suppressions = 0
-    /// Whether this node's store has everything that the live nodes have; nil before cluster version 2.
+    /// Whether this node's store has every change that the live nodes' stores have; nil before cluster version 2.
     package var isStoreCurrent: Bool?
     package var versions = VersionGate()
     /// The number of addresses that are banned from logging in.

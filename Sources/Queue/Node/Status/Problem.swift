@@ -89,7 +89,7 @@ package struct Problem: Hashable, Sendable {
     package var summary: String
     /// The remote server's reply, if the problem has one.
     package var says: String?
-    /// The number of affected messages. If it is set, `effect` begins with it.
+    /// The number of affected messages. If it is set, the text of `effect` begins with this number.
     package var messages: Int?
     package var effect: String
     package var baton: String

@@ -1,7 +1,7 @@
 package import Primitives
 internal import SMTP
 
-/// Selects queued mail. Every condition must match: `to`, `provider`, `upstream` and `state` on the same recipient.
+/// Selects queued mail. All conditions must match. One recipient must match `to`, `sender`, `provider`, `upstream` and `state`.
 package struct QueueFilter: Sendable {
     /// Address patterns (`SearchPattern`).
     package var to: String?

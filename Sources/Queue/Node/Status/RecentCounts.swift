@@ -107,7 +107,7 @@ struct ResultKind: Hashable, Sendable {
     /// Nil unless the result is a rejection.
     var replyClass: ReplyClass?
 
-    /// Omits the status and reply class, which have few values and would be hashed as strings.
+    /// Hashes only the lane and provider. The status and reply class have few values, and would be hashed slowly, as strings.
     func hash(into hasher: inout Hasher) { hasher.combine(lane << 16 | Int(provider.number)) }
 }
 

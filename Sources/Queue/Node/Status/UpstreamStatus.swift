@@ -6,7 +6,7 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     /// Not an enum, so that states from newer versions can be decoded.
     package struct State: RawRepresentable, Codable, Hashable, Sendable, CustomStringConvertible {
         package static let up = State(rawValue: "up")
-        /// The upstream works only in part: it is down at or refuses some nodes, it fails or delays some mail, or a
+        /// The upstream works only in part: some nodes cannot reach it or are refused, it fails or delays some mail, or a mailbox
         /// provider blocks it or recently did.
         package static let partial = State(rawValue: "partial")
         package static let down = State(rawValue: "down")
@@ -222,7 +222,7 @@ extension UpstreamStatus {
         all.confirmationSeconds = upstreams.compactMap(\.confirmationSeconds).max()
         all.silentSeconds = upstreams.compactMap(\.silentSeconds).max()
         all.lowestAt = upstreams.compactMap(\.lowestAt).min { ($0.trust, $0.provider) < ($1.trust, $1.provider) }
-        // Each node reports the whole cluster's use, and the highest figure is the most recent.
+        // Each node reports the whole cluster's usage of a limit, so the highest figure is the most recent.
         for index in all.limits.indices {
             let same = upstreams.compactMap { $0.limits.first { $0.name == all.limits[index].name } }
             all.limits[index].used = same.map(\.used).max() ?? 0

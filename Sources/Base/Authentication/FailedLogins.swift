@@ -3,15 +3,15 @@ package import Primitives
 /// Slows down password guessing. Each failed login from an IP address gets a longer delay, and too many guesses cause a
 /// ban.
 ///
-/// A client that keeps retrying one outdated password is delayed, but not banned. SCRAM hides whether a password is
-/// repeated, so its failures count as one guess per user name, and too many lock only that name at that address.
+/// A client that keeps retrying one outdated password is delayed, but not banned. With SCRAM the server cannot tell whether a
+/// password is repeated, so all failures for a user name count as one guess, and too many lock only that name at that address.
 package struct FailedLogins: Sendable {
     /// This many different guesses within `window` cause a ban.
     package static let maximumGuesses = 10
     package static let window = Duration.minutes(10)
     private static let firstDelay = Duration.milliseconds(250)
     private static let longestDelay = Duration.seconds(8)
-    /// The limit on tracked addresses. Beyond it, per-address delays are useless, so all records are cleared.
+    /// The limit on tracked addresses. Against more addresses, per-address delays are useless, so all records are then cleared.
     static let maximumAddresses = 10_000
 
     private struct Record: Sendable {

@@ -56,8 +56,8 @@ package struct HourlyUse: Sendable {
     package static let key = "users/use"
     /// The size limit of the encoded counts, which gossip carries as one value.
     private static let maximumBytes = 24 << 10
-    /// The limit on users in the gossip record. Those with the least mail are omitted; their counting node still knows
-    /// them.
+    /// The limit on users in the gossip record. The users with the least mail are omitted, but the node that counts for such a user
+    /// keeps the count.
     private static let maximumPublishedUsers = 1000
     private static let hour: Int64 = 3_600_000
 

@@ -32,14 +32,14 @@ package final class ServerExchange {
     private let alternatives: (String) -> [StoredPassword]
     /// SCRAM's first two messages, in the form from which the client's proof is computed (RFC 5802 §3).
     private var transcript: [UInt8] = []
-    /// The password that the client used, if it is one of the alternatives.
+    /// The password that the client's SCRAM proof matched, if it is among those that `alternatives` returned.
     package private(set) var alternative: StoredPassword?
 
     /// - Parameters:
     ///   - binding: The TLS channel binding, `tls-exporter` or `tls-unique`. For mechanisms without `-PLUS`, it detects
     ///     an attacker who removed `-PLUS` from the offered mechanisms (RFC 5802 §6).
     ///   - passwords: Returns a user's stored password, or a `Decoy` one if the user does not exist.
-    ///   - alternatives: Returns all passwords of a user. SCRAM announces one salt, so they must share it.
+    ///   - alternatives: Returns all passwords of a user. They must have the same salt, because SCRAM announces only one.
     package init?(
         _ mechanism: Mechanism, binding: (type: String, data: [UInt8])? = nil,
         passwords: @escaping (String) -> StoredPassword,

@@ -63,7 +63,7 @@ package struct StoredPassword: Hashable, Sendable {
     /// Verifies a password. The time taken does not reveal whether it is correct.
     package func matches(_ password: String) -> Bool { match(password, among: [self]) != nil }
 
-    /// Returns the candidate that matches the password. It is hashed only once, so all candidates must have this hash's salt.
+    /// Returns the candidate that matches the password. The password is hashed only once, so all candidates must use `self.salt`.
     package func match(_ password: String, among candidates: [StoredPassword]) -> StoredPassword? {
         guard let keys = Keys(password, salt: salt, iterations: iterations) else { return nil }
         return candidates.first { constantTimeEqual(keys.stored, $0.storedKey) }
@@ -105,8 +105,8 @@ package struct StoredPassword: Hashable, Sendable {
     }
 }
 
-/// Makes fake stored passwords for unknown users, so that a login attempt does not reveal whether a user exists. A name
-/// gets the same salt each time and on every node, and keys that match no password.
+/// Makes fake stored passwords for unknown users, so that a login attempt does not reveal whether a user exists. A user name always
+/// gets the same salt, on every node, and its keys match no password.
 package struct Decoy: Hashable, Sendable {
     private let secret: [UInt8]
     private let iterations: Int

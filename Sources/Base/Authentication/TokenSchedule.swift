@@ -7,7 +7,7 @@ package struct TokenSchedule: Sendable {
         package var expiry: Instant
     }
 
-    /// The minimum time between token requests after rejected logins. With an account problem, an upstream rejects every token.
+    /// The minimum time between token requests after rejected logins. If the account is at fault, new tokens are rejected too.
     private static let rejectionInterval = Duration.seconds(10)
     private static let longestRetry = Duration.seconds(30)
 

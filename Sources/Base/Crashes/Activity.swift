@@ -3,10 +3,10 @@ internal import Glibc
 package import Primitives
 internal import Synchronization
 
-/// The item that code is working on, which a crash record names (`architecture.md`, 'Crashes').
+/// The message, broadcast or request being processed, so that a crash record can name it (`architecture.md`, 'Crashes').
 ///
 /// Synchronous code marks its thread with `begin`, and asynchronous code runs in an `ActivityScope`. A thread's mark takes
-/// precedence. Only the signal handler reads either, so protocol cores stay deterministic.
+/// precedence over the scope. Only the signal handler acts on an activity, so the protocol state machines stay deterministic.
 // Sendable: `raw` points only to string literals and to the client name of an `ActivityScope`, which outlives the work.
 package struct Activity: @unchecked Sendable {
     package enum Kind: String, Sendable {

@@ -55,7 +55,7 @@ package struct Crash: Hashable, Sendable {
         return Array(fields.compactMap { name, value in value.map { "\(name)=\($0)" } }.joined(separator: " ").utf8)
     }
 
-    /// The item's ID. Without an item, it is derived from the node's name, so that a crash loop uses only one cluster record.
+    /// The item's ID, or else an ID derived from the node's name, so that a crash loop uses only one cluster record.
     package var id: ULID {
         var checksum = CRC32C()
         checksum.update(node.utf8)

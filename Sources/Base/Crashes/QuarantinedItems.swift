@@ -28,8 +28,8 @@ package final class QuarantinedItems: Sendable {
     }
 }
 
-/// Computes the id of a request or submission from its parts. A checksum suffices: the id includes the client, so a deliberate
-/// collision only makes that same client retry later.
+/// Computes the id of a request or submission from its parts. A cryptographic hash is not needed: the id includes the client's
+/// name, so a client that forges a collision delays only its own requests.
 package struct ItemDigest: Sendable {
     private let client: UInt32
     private var checksum = CRC32C()

@@ -14,7 +14,7 @@ package struct ClientPauses: Sendable {
         if pause < ClientPauses.maximum { longest = max(longest, pause) }
     }
 
-    /// Whether the client has been silent for twice its longest pause.
+    /// Whether the client has been silent for twice its longest pause, limited to the range from `minimum` to `maximum`.
     package func isIdle(since: Instant, at now: Instant) -> Bool {
         now - since >= min(max(longest * 2, ClientPauses.minimum), ClientPauses.maximum)
     }

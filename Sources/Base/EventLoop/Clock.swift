@@ -4,11 +4,11 @@ internal import Synchronization
 
 /// The process's clocks. Each call reads them again, which takes about 20 ns and no system call.
 ///
-/// The wall time is the system's, unless that disagrees with the majority of the nodes (`protocol.md`, 'Time').
+/// The wall time is the system clock's time, unless that disagrees with a majority of the nodes (`protocol.md`, 'Time').
 package enum Clock {
     /// The `Now.origin` of the time that a majority last agreed on, in milliseconds.
     private static let agreedOrigin = Atomic(none)
-    /// The monotonic time, in nanoseconds, at which a majority first agreed on the wall time, or that time last jumped.
+    /// The monotonic time, in nanoseconds, of the first agreement on the wall time, or of the latest jump in the agreed time.
     private static let agreedSince = Atomic(none)
     private static let none = Int64.min
 
@@ -25,7 +25,7 @@ package enum Clock {
 
     package static func wall() -> WallTime { now().wall }
 
-    /// This machine's own time, not adjusted to match the other nodes. Nodes compare it to detect a wrong clock.
+    /// This machine's own time, not adjusted to match the other nodes. Nodes compare these readings to detect a wrong clock.
     package static func systemNow() -> Now {
         Now(instant: instant(), wall: WallTime(milliseconds: read(CLOCK_REALTIME) / 1_000_000))
     }

@@ -11,15 +11,15 @@ package import Primitives
 /// after each burst of replies, or a peer that never reads would fill memory with them. A missed deadline leaves the
 /// connection open, so that the session can send a final reply. Cancelling the task closes it.
 ///
-/// With a `pool`, the socket moves to another loop at the TLS handshake or the first large transfer (`SocketProxy`).
-/// Small plaintext exchanges stay here, because passing them to another thread costs as much as their system calls.
+/// If `pool` is set, the socket moves to a worker loop at the TLS handshake or the first large transfer (`SocketProxy`). Small
+/// plaintext exchanges stay on `loop`, because passing them to another thread costs as much as their system calls.
 package final class Connection {
     /// The limit on unconsumed bytes in `input`.
     package static let inputLimit = 4 << 20
     /// By default, `flush` returns once at most this many bytes are still queued.
     package static let lowWater = 64 << 10
-    /// A connection that has transferred this many bytes waits for the loop's next turn, so that one fast peer cannot
-    /// monopolize it.
+    /// A connection that has transferred this many bytes in one turn waits for the next, so that one fast peer cannot monopolize
+    /// the loop.
     static let bytesPerTurn = 512 << 10
     /// The minimum free buffer space for a read.
     static let smallestRead = 4 << 10
@@ -48,8 +48,8 @@ package final class Connection {
     package var whenPeerEnds: (() -> Void)? {
         didSet { if peerFinished { notifyPeerEnded() } }
     }
-    /// Called when input arrives, to read it with `receivePresent`. Compared with a waiting task, this saves two task
-    /// switches.
+    /// Called when input arrives, and should read it with `receivePresent`. This takes two task switches fewer than resuming a
+    /// waiting task.
     package var whenReadable: (() -> Void)?
     /// Whether cancelling a waiting task closes the connection. Turning it off saves a cancellation handler for each
     /// wait.

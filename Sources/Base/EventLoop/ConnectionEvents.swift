@@ -4,7 +4,6 @@ internal import Primitives
 
 /// Readiness events from the loop, deadlines, and the tasks that wait for them.
 extension Connection {
-    /// Handles the events that epoll reported.
     func handleEvents(_ events: UInt32) {
         let ends = EPOLLRDHUP.rawValue | EPOLLHUP.rawValue | EPOLLERR.rawValue
         if events & (EPOLLIN.rawValue | ends) != 0 { becameReadable(ended: events & ends != 0) }

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// How a connection moves its socket to a `LoopPool`, and then reads and writes through a `SocketProxy`.
 extension Connection {
-    /// Moves the socket to `pool`, if there is one. Returns its proxy, even if it had moved earlier; nil if it has not moved.
+    /// Moves the socket to `pool`, if possible. Returns the socket's proxy, or nil if the socket is still on this loop.
     @discardableResult
     func moveToPool() -> SocketProxy? {
         guard proxy == nil, let pool, isOpen, stream == nil, writer == nil else { return proxy }
@@ -15,10 +15,10 @@ extension Connection {
         return proxy
     }
 
-    /// Runs `work` on the loop that has the socket, which saves passing each read between two threads. It gets a connection
-    /// with this one's unread input, and may only read from it.
+    /// Runs `work` on the loop that has the socket, which saves passing each read between two threads. `work` receives a connection
+    /// that holds this connection's unread input, and must not write to it.
     ///
-    /// - Precondition: No read is outstanding. After a read has timed out, the pool is still waiting for its input.
+    /// - Precondition: No read is outstanding. A read that has timed out is still outstanding, because the pool keeps waiting.
     package func withSocket<Value: Sendable>(
         _ work: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
     ) async throws(ConnectionError) -> Value {
@@ -74,7 +74,7 @@ extension Connection {
         proxy.request { $0.renew(permit: permit) }
     }
 
-    /// Returns the time until which the pool may send. If the condition will not hold by then, ends the connection instead.
+    /// Returns the time until which the pool may send. If `condition` would be false at that time, ends the connection instead.
     private func permit(by condition: (Instant) -> Bool) -> Instant? {
         let end = Clock.instant() + SocketProxy.permitTime
         if condition(end) { return end }

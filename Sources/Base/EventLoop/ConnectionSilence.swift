@@ -2,15 +2,15 @@ internal import CLinux
 internal import Glibc
 internal import Primitives
 
-/// Distinguishes a network that drops packets from a slow peer, whose kernel still acknowledges them, without closing
-/// the connection.
+/// Uses TCP statistics to tell a network that drops packets from a slow peer, whose kernel still acknowledges them. The connection
+/// stays open in both cases.
 extension Connection {
     /// Sends keepalive probes, so that `isSilent` also works while there is nothing to send.
     package func probeWhileIdle() {
         set(SO_KEEPALIVE, level: SOL_SOCKET, to: 1)
         set(Int32(TCP_KEEPIDLE), level: Int32(IPPROTO_TCP), to: 3)
         set(Int32(TCP_KEEPINTVL), level: Int32(IPPROTO_TCP), to: 5)
-        // Linux's maximum. The probes then outlast the 10 minutes that RFC 5321 §4.5.3.2.6 allows for the reply to the final dot.
+        // 127 is Linux's maximum. The probes outlast the 10 minutes that RFC 5321 §4.5.3.2.6 allows for the final dot's reply.
         set(Int32(TCP_KEEPCNT), level: Int32(IPPROTO_TCP), to: 127)
     }
 

@@ -34,7 +34,7 @@ extension Connection {
 
     package enum FlushLevel: Sendable { case empty, lowWater }
 
-    /// Sends the queued output, and waits until it has drained to `level`. This applies a slow reader's backpressure.
+    /// Sends the queued output, and waits until it has drained to `level`, so that a slow peer slows down the writing task.
     package func flush(until level: FlushLevel = .lowWater, deadline: Instant) async throws(ConnectionError) {
         let limit = level == .empty ? 0 : Connection.lowWater
         if let closedBecause { throw closedBecause }

@@ -7,7 +7,7 @@ package final class DeadlineTimer {
     private var token: TimerToken?
     private var instant = Instant.distantFuture
 
-    /// - Parameter work: May find that nothing is due, because the timer still fires for a deadline that was postponed.
+    /// - Parameter work: Called when the timer fires. Nothing may be due by then, because a later deadline does not move the timer.
     package init(on loop: Loop, _ work: @escaping () -> Void) {
         self.loop = loop
         self.work = work

@@ -32,7 +32,7 @@ package struct HostPort: Hashable, Sendable, CustomStringConvertible {
     package var isNumeric: Bool { IPAddress(host) != nil }
     /// Whether the host is `0.0.0.0` or `::`, which stand for every address of the machine.
     package var isUnspecified: Bool { IPAddress(host)?.isUnspecified == true }
-    /// Whether two listeners would need the same port on the same address.
+    /// Whether listeners on these two addresses would compete for the same port.
     package func conflicts(with other: HostPort) -> Bool {
         let isSameFamily = host.contains(":") == other.host.contains(":")
         return port == other.port && (host == other.host || isSameFamily && (isUnspecified || other.isUnspecified))

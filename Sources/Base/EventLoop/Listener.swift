@@ -42,14 +42,14 @@ package final class Listener {
     private var pause: TimerToken?
     private var turn: UInt64 = 0
     private var acceptedThisTurn = 0
-    /// Identifies a Unix socket's file, so that `close` does not remove one that another listener has created since.
+    /// Identifies the Unix socket's file, so that `close` does not remove a newer file that another listener created at that path.
     private var file: (device: dev_t, inode: ino_t)?
     private var closedBecause: ConnectionError?
-    /// Another listener of this process has the same port, on an address that overlaps this one.
+    /// Whether this listener replaces another of this process that has the same port and an overlapping address.
     private let isSuccessor: Bool
 
-    /// Binds the socket and, unless `listens` is false, starts listening. Connections are refused until then. A stale
-    /// Unix socket file is replaced, and the new file gets `mode`.
+    /// Binds the socket and, unless `listens` is false, starts listening. Connections are refused until the socket listens. A stale
+    /// Unix socket file is replaced, and the new file gets the permissions in `mode`.
     ///
     /// - Parameter predecessors: Listeners with the same port on overlapping addresses. Close them before this one
     ///   listens.

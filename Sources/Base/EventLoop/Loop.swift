@@ -6,10 +6,10 @@ internal import Synchronization
 
 /// An epoll event loop on one thread, which is also the executor of its actor's tasks.
 ///
-/// Everything that belongs to a loop (connections, listeners, sessions, the node) is confined to it, and so uses plain
-/// classes and `async` code without locks. The `nonisolated` members must be called on the loop's thread unless they
-/// are marked 'from any thread'. This is checked at run time, so both isolated code and plain `async` functions can use
-/// them.
+/// Everything that belongs to a loop (connections, listeners, sessions, the node) is confined to it, and so uses plain classes and
+/// `async` code without locks. The `nonisolated` members must be called on the loop's thread unless they are marked 'from any
+/// thread'. The thread is checked at run time instead of by the compiler, so both isolated code and plain `async` functions can
+/// call these members.
 ///
 /// In each *turn* the loop waits for events, takes work from other threads, fires timers, runs the ready jobs and runs
 /// the hooks. Each phase is bounded, so that none can starve the others.
@@ -99,7 +99,7 @@ package actor Loop {
 
     private func run(_ body: OnLoop<() async -> Void>) async { await body.value() }
 
-    /// Like `other.post`, but sends all of a turn's work together at its end, which takes one lock and at most one wake-up.
+    /// Like `other.post`, but batches the work until the end of this turn. A batch costs one lock and at most one wake-up.
     nonisolated func send(to other: Loop, _ work: @escaping @Sendable (isolated Loop) -> Void) {
         core.send(work, to: other)
     }

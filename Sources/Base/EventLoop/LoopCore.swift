@@ -18,7 +18,7 @@ final class LoopCore {
     /// Connections that read through `whenReadable` and used up their budget for this turn.
     private var unread: [UInt64] = []
     var handshakes = HandshakeBudget()
-    /// Connections whose queued output is to be flushed at the end of the turn.
+    /// The tokens of the connections whose queued output must be flushed at the end of the turn.
     private var written: [UInt64] = []
     /// This turn's work for other loops.
     private var outboxes: [(loop: Loop, work: [LoopExecutor.Work])] = []

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// The pool's side of a connection whose socket has moved there. It carries out the requests of the connection's `SocketProxy`.
+/// The worker loop's side of a connection whose socket has moved to a `LoopPool`. It carries out the `SocketProxy`'s requests.
 ///
 /// It reads only on request, and only as much as the connection itself would. A pool therefore adds no buffers, and the
 /// memory limits of the connection's owner stay exact.
@@ -78,7 +78,7 @@ final class PooledSocket: @unchecked Sendable {
         report { $0.inputArrived(input) }
     }
 
-    /// - Parameter permit: The deadline for sending the bytes. After it, the home loop must recheck its `sendCondition`.
+    /// - Parameter permit: The deadline for sending the bytes. To send later, the home loop must first recheck `sendCondition`.
     func write(_ bytes: ArraySlice<UInt8>, permit: Instant?) {
         if let permit { connection?.sendCondition = { $0 <= permit } }
         written += bytes.count

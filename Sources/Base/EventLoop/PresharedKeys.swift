@@ -5,9 +5,9 @@ internal import Primitives
 
 /// A TLS pre-shared key, and the name (PSK identity) that identifies it in the handshake (RFC 8446 §2.2).
 ///
-/// Both are derived from one secret by HKDF (RFC 5869) with separate labels, so the name reveals nothing about the key.
-/// The name depends only on the secret, and the key also on a context. A server can therefore distinguish a peer with a
-/// different secret from one that uses the same secret for another purpose.
+/// Both are derived from one secret by HKDF (RFC 5869) with separate labels, so the name reveals nothing about the key. The name
+/// depends only on the secret, while the key also depends on a context string. A server can therefore distinguish a peer with a
+/// different secret from a peer that uses the same secret for another purpose.
 package struct PresharedKey: Hashable, Sendable {
     /// The PSK identity: 16 hexadecimal digits, which are not secret.
     package let name: String
@@ -85,8 +85,8 @@ package final class PresharedTLSContext: @unchecked Sendable {
     }
 }
 
-/// The keys in the form that OpenSSL's callbacks use. The context, and thus each of its connections, retains them,
-/// because the name that a client offers must stay valid throughout the handshake.
+/// The keys in the form that OpenSSL's callbacks use. The `SSL_CTX` retains them for as long as any of its connections exists,
+/// because the key name that a client offers must stay valid throughout the handshake.
 private final class HeldKeys {
     struct Held {
         let name: UnsafeMutableBufferPointer<UInt8>

@@ -79,7 +79,7 @@ extension PresharedTLSError {
         switch reason {
         // On the server: the key's name was unknown, so OpenSSL looked for a certificate and found none.
         case SSL_R_NO_SUITABLE_SIGNATURE_ALGORITHM, SSL_R_NO_SHARED_CIPHER, SSL_R_BAD_PSK,
-            // On the client: the resulting alert, or a server that presented a certificate.
+            // On the client: the server sent an alert because it does not know the key, or it presented a certificate.
             SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE, SSL_R_TLSV1_ALERT_UNKNOWN_PSK_IDENTITY,
             SSL_R_CERTIFICATE_VERIFY_FAILED:
             self = .noSharedKey

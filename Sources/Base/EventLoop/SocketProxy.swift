@@ -1,8 +1,8 @@
 internal import Primitives
 
-/// The stand-in for a connection's socket after it has moved to a `LoopPool`. Confined to the connection's loop.
+/// Forwards a connection's reads and writes to its socket after that has moved to a `LoopPool`. Confined to the connection's loop.
 ///
-/// Requests to the pool and its reports back stay in order, and are sent in one batch per turn and loop (`Loop.send`).
+/// Requests to the pool and the pool's reports stay in order. Each turn sends one batch to each other loop (`Loop.send`).
 final class SocketProxy {
     /// How long the pool may send output that has a `sendCondition` before the connection's loop must recheck that condition.
     static let permitTime = Duration.milliseconds(50)
@@ -41,7 +41,7 @@ final class SocketProxy {
         request { $0.write(bytes, permit: permit) }
     }
 
-    /// Runs an operation on the socket's loop. Closing the connection ends it; cancelling the task does not.
+    /// Runs an operation on the socket's loop. Closing the connection aborts the operation; cancelling the caller's task does not.
     func run<Value: Sendable>(
         _ operation: @escaping @Sendable (Connection) async throws(ConnectionError) -> Value
     ) async throws(ConnectionError) -> Value {

@@ -66,8 +66,8 @@ extension StreamBuffer {
         end = 0
     }
 
-    /// Moves a small remainder, which may wait for a long time, to a small allocation, and returns the large one to the
-    /// pool.
+    /// Moves a few remaining bytes to a small allocation, and returns the large buffer to the pool, because the bytes may stay
+    /// unconsumed for a long time.
     mutating func shrink(_ pool: BufferPool) {
         let held = end - start
         guard let base, held <= StreamBuffer.fewBytes, capacity >= BufferPool.pieceSize else { return }

@@ -53,7 +53,7 @@ package struct TLSCertificate: Hashable, Sendable {
 
     package var lifetime: Duration { (expiry ?? .epoch) - (start ?? .epoch) }
 
-    /// How long before the expiry to warn. ACME clients renew with a third of the lifetime left.
+    /// How long before the expiry to warn. ACME clients renew earlier than this, when a third of the lifetime is left.
     package var notice: Duration { min(.days(14), lifetime / 5) }
 
     package func isValid(at now: WallTime) -> Bool { start ?? now <= now && now <= expiry ?? now }

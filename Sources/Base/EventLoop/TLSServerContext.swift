@@ -39,7 +39,7 @@ package final class TLSServerContext: Sendable {
         return (certificate, context)
     }
 
-    /// Returns a copy that reloads only this certificate and key, so that one broken certificate cannot block renewal of others.
+    /// Returns a copy in which only these files are reloaded, so that one broken certificate cannot block the renewal of others.
     package func renewing(_ files: CertificateFiles) throws -> TLSServerContext {
         let pairs = try zip(certificates, contexts).map { $0.files == files ? try Self.load(files, profile) : ($0, $1) }
         return TLSServerContext(pairs, profile)

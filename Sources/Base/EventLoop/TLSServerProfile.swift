@@ -9,7 +9,7 @@ package enum TLSServerProfile: Hashable, Sendable {
 
     package enum Version: String, Hashable, Sendable, CaseIterable { case tls10 = "1.0", tls11 = "1.1", tls12 = "1.2" }
 
-    /// No finite-field Diffie-Hellman, which costs the server far more than the client (CVE-2002-20001).
+    /// Omits finite-field Diffie-Hellman, which costs the server far more than the client (CVE-2002-20001).
     private static let forwardSecretSuites = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!aNULL"
 
     /// Returns false if OpenSSL rejects the settings.

@@ -112,7 +112,7 @@ package final class TLSStream {
         ahead?.deallocate()
     }
 
-    /// Records that the socket is readable or writable. Until then, the stream does not try to read or write it.
+    /// Records that the socket is readable or writable. The stream reads or writes the socket only after such a notification.
     package func note(hasInput: Bool = false, hasRoom: Bool = false) {
         if hasInput { wire.pointee.readable = 1 }
         if hasRoom { wire.pointee.writable = 1 }
@@ -210,7 +210,7 @@ package final class TLSStream {
         }
     }
 
-    /// `SSL_get_error` needs an empty error queue. It nearly always is empty, and checking is ten times cheaper than clearing.
+    /// Empties the error queue for `SSL_get_error`. It is nearly always empty, and checking is ten times cheaper than clearing.
     private func clearErrors() { if ERR_peek_error() != 0 { ERR_clear_error() } }
 
     /// Sends the `close_notify` alert, which tells the peer that no more data follows.

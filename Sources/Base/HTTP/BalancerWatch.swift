@@ -14,7 +14,7 @@ struct BalancerWatch {
         var interval: Duration?
 
         /// When the balancer is assumed to stop sending clients: 2.5 intervals after `since`. Most balancers react by the third
-        /// failed check, and one that has skipped two checks is assumed to be gone.
+        /// failed check, and a balancer that has skipped two checks is assumed to be gone.
         var end: Instant { since + (interval ?? .seconds(1)) * 5 / 2 }
     }
 

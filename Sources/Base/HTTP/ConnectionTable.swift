@@ -1,4 +1,4 @@
-/// The open connections of one server. When it is full, it closes the unauthenticated connection that has been idle longest.
+/// One server's open connections. A full table evicts the unauthenticated connection that has been idle longest.
 ///
 /// Rejecting new connections instead would let anyone lock out every client behind the same load balancer.
 struct ConnectionTable {
@@ -24,7 +24,7 @@ struct ConnectionTable {
         self.limitPerAddress = limitPerAddress
     }
 
-    /// Adds a connection, and returns a socket to evict, if any. That is the new socket itself if its address is over the limit
+    /// Adds a connection, and returns a socket to evict, if any. The new socket itself is evicted if its address is over the limit
     /// and all other connections from that address are protected.
     mutating func add(_ key: Key, socket: Int32, address: String) -> Int32? {
         clock += 1
@@ -44,7 +44,7 @@ struct ConnectionTable {
         return isProtected ? nil : makeRoom()
     }
 
-    /// Evicts nothing while most connections are authenticated, because the few new ones would only evict each other.
+    /// Picks a socket to evict if the table is full, unless most connections are protected: new ones would only evict each other.
     private mutating func makeRoom() -> Int32? {
         guard entries.count >= limit, entries.count(where: { !$0.value.isProtected }) > limit / 4 else { return nil }
         return evictOldest(of: entries)

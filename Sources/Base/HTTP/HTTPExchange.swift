@@ -72,7 +72,7 @@ final class HTTPExchange: Sendable {
 
     private var tooLarge: BadRequest { BadRequest("the request is larger than \(maximumBody) bytes", status: 413) }
 
-    /// Call it when the body is complete. Returns the reason if it is rejected.
+    /// Call this when the body is complete. Returns the error if the body is rejected.
     func finishBody() -> BadRequest? {
         contents.withLock { contents in
             if contents.isTooLarge { return tooLarge }

@@ -45,7 +45,7 @@ package struct HTTPListener: Sendable {
 
     /// - Parameters:
     ///   - name: The configuration's key, for the error.
-    ///   - predecessor: A listener of this process with the same port, which is to be closed soon: both listen until then.
+    ///   - predecessor: This process's listener on the same port, which the new one replaces. Both listen until the old one closes.
     package static func tcp(
         _ address: HostPort, name: String, after predecessor: HTTPListener? = nil
     ) throws(HTTPServerError) -> HTTPListener {
@@ -61,8 +61,8 @@ package struct HTTPListener: Sendable {
         guard descriptor >= 0 else { throw HTTPServerError(text: "\(name): \(address): \(systemError())") }
         var on: Int32 = 1
         setsockopt(descriptor, SOL_SOCKET, SO_REUSEADDR, &on, socklen_t(MemoryLayout<Int32>.size))
-        // Linux binds both sockets if both set SO_REUSEPORT (socket(7)). It is cleared afterwards, to keep other
-        // processes out.
+        // Linux lets both sockets bind the port if both set SO_REUSEPORT (socket(7)). The option is cleared afterwards, so that
+        // other processes cannot bind the port.
         let sharing = predecessor.map { [$0.descriptor, descriptor] } ?? []
         for socket in sharing { sharePort(of: socket, true) }
         defer { for socket in sharing { sharePort(of: socket, false) } }

@@ -21,7 +21,7 @@ package final class HTTPPool: @unchecked Sendable {
     /// The requests that the thread has not picked up yet; nil once the pool has stopped.
     private let waiting = Mutex<[Post]?>([])
 
-    /// - Parameter permits: Whether a resolved address may be connected to, so that DNS cannot point to a forbidden one.
+    /// - Parameter permits: Whether an IP address is allowed. It is checked after DNS resolution, so host names cannot bypass it.
     package init(timeout: Duration, permits: @escaping @Sendable (IPAddress) -> Bool) {
         (self.timeout, self.permits) = (timeout, permits)
         _ = SystemThread("http-client") { self.run() }
@@ -77,7 +77,7 @@ package final class HTTPPool: @unchecked Sendable {
     }
 }
 
-/// One request. libcurl's callbacks get an unretained pointer to it, which is valid because it owns the handle.
+/// One request. libcurl's callbacks get an unretained pointer to this object, which is safe because the object owns the handle.
 // Sendable: it is handed to the pool's thread, which alone uses it afterwards.
 private final class Post: @unchecked Sendable {
     let handle = curl_easy_init()

@@ -40,8 +40,8 @@ package struct HTTPRequest: Sendable {
 
     package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
 
-    /// The last address in `X-Forwarded-For` that is not a trusted proxy. Each proxy appends its peer, so the client can
-    /// forge only the addresses before its own.
+    /// The client's address: the last one in `X-Forwarded-For` that is not a trusted proxy. Each proxy appends its peer's address,
+    /// so the client can forge only the addresses before its own.
     package func client(behind proxies: [AddressRange]) -> String {
         var hops = headers.filter { $0.name.lowercased() == "x-forwarded-for" }.flatMap { $0.value.split(bytes: ",") }
         var address = IPAddress(client: client)?.unmapped

@@ -22,7 +22,7 @@ package final class HTTPServer: Sendable {
         package var maximumBody = 4 << 20
         /// Factors for `maximumBody`, keyed by the first segment of the request's path.
         package var bodyFactors: [String: Int] = [:]
-        /// The limit per IP address, so that one client cannot evict the connections of others; 0 for none.
+        /// The limit on connections per IP address, so that one client cannot evict the connections of others; 0 for no limit.
         package var connectionsOfAddress: UInt32 = 0
         /// Whether the service needs header fields and the client's address.
         package var wantsHeaders = false
@@ -81,7 +81,7 @@ package final class HTTPServer: Sendable {
     /// Changes the limit on request bodies, starting with the next request.
     package func limitBody(to bytes: Int) { current.withLock { $0.options.maximumBody = bytes } }
 
-    /// Prepares a change of the certificate, body limit and proxies, which closes no connection. Nil if anything else differs.
+    /// Prepares a change of the certificate, body limit or proxies, which needs no new server. Nil if any other option differs.
     func prepareUpdate(to new: Options) throws(HTTPServerError) -> PreparedChange? {
         var old = options
         guard (old.tls == nil) == (new.tls == nil) else { return nil }
@@ -189,7 +189,7 @@ package final class HTTPServer: Sendable {
         evict(connections.withLock { $0.use(Int(bitPattern: connection), isProtected: isProtected) })
     }
 
-    /// Shuts a connection down. The descriptor cannot have been reused yet, because only libmicrohttpd closes it, later.
+    /// Shuts a connection down. The descriptor is still valid, because only libmicrohttpd closes it, and has not done so yet.
     private func evict(_ socket: Int32?) {
         if let socket { shutdown(socket, Int32(SHUT_RDWR)) }
     }

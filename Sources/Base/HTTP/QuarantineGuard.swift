@@ -1,7 +1,7 @@
 package import Crashes
 internal import Primitives
 
-/// Wraps a service so that a crash record identifies the request being handled, and repeats of a quarantined one are refused.
+/// Wraps a service so that a crash record identifies the request being handled, and retries of a quarantined request are refused.
 package struct QuarantineGuard<Service: HTTPService>: HTTPService {
     private let service: Service
     private let quarantine: QuarantinedItems
@@ -10,7 +10,7 @@ package struct QuarantineGuard<Service: HTTPService>: HTTPService {
 
     /// - Parameters:
     ///   - stage: The service's name in a crash record.
-    ///   - client: Who sent a request; nil for a request that must never be refused.
+    ///   - client: Returns the name of the request's sender, or nil if the request must never be refused.
     package init(
         _ service: Service, _ quarantine: QuarantinedItems, stage: StaticString,
         client: @escaping @Sendable (HTTPRequest) -> String? = { $0.client }
@@ -18,7 +18,7 @@ package struct QuarantineGuard<Service: HTTPService>: HTTPService {
         (self.service, self.quarantine, self.stage, self.client) = (service, quarantine, stage, client)
     }
 
-    /// Checks a request before its body has arrived, so the header fields serve to identify it.
+    /// Checks a request before its body has arrived. The header fields identify the request instead of the body.
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         Activity.prepareThread()
         var digest = digest(of: head, from: head.client)

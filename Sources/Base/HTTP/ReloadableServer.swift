@@ -3,8 +3,8 @@ internal import Synchronization
 
 /// The HTTP server of one `listen` in the configuration, which a reload can reconfigure, move, start or stop.
 ///
-/// A new certificate or body limit applies to the running server. A libmicrohttpd daemon cannot change its socket or switch TLS
-/// on or off, so then a new one replaces it. If the address is unchanged they share the socket, and no connection is refused.
+/// A new certificate or body limit applies to the running server. A libmicrohttpd daemon cannot change its socket or switch TLS on
+/// or off, so such a change starts a new daemon. If the address is unchanged, both share the socket, and no connection is refused.
 package final class ReloadableServer: Sendable {
     package let clients: HTTPClients
     /// The listener's key in the configuration, for error messages.
@@ -59,7 +59,7 @@ package final class ReloadableServer: Sendable {
         }
     }
 
-    /// Prepares a reload. If it needs a new server, that runs beside the old one until the change is committed or cancelled.
+    /// Prepares a reload. If a new server is needed, it runs beside the old one until the change is committed or cancelled.
     package func prepare(_ address: HostPort?, _ options: HTTPServer.Options) throws(HTTPServerError) -> PreparedChange
     {
         let old = current.withLock { $0 }
@@ -82,7 +82,7 @@ package final class ReloadableServer: Sendable {
             }, cancel: { ReloadableServer.end(new, besides: old) })
     }
 
-    /// Stops a server in the background, because the request for this reload may be in flight on it.
+    /// Stops a server in the background, because that server may be handling the request that triggered this reload.
     private static func end(_ server: Running?, besides other: Running?) {
         guard let server else { return }
         if server.address != other?.address { server.server.endListening() }

@@ -75,7 +75,7 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
 package struct RouteTable<Context: Sendable>: Sendable {
     package enum Caller: Sendable {
         case user(name: String, role: Role)
-        /// Another node, which has already authorized its own user.
+        /// Another node of the cluster. That node has already authorized the user for whom it sends the request.
         case peer
     }
 

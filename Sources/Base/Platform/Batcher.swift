@@ -1,6 +1,6 @@
 internal import Synchronization
 
-/// Group commit: callers that arrive while a batch is running share the next one, and its result. A lone caller does not wait.
+/// Group commit: callers that arrive while a batch is running share the next batch and its result. If idle, a batch starts at once.
 package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
     private typealias Call = (items: [Item], caller: CheckedContinuation<Outcome, Never>)
 
@@ -9,7 +9,7 @@ package final class Batcher<Item: Sendable, Outcome: Sendable>: Sendable {
 
     package init() {}
 
-    /// - Parameter work: The same for all callers, because any caller's closure may process the others' items.
+    /// - Parameter work: Processes a batch. It must be the same for all callers, because one caller's closure runs for all.
     package func run(_ items: [Item], _ work: @escaping @Sendable ([Item]) async -> Outcome) async -> Outcome {
         await withCheckedContinuation { caller in
             let isFirst = waiting.withLock { calls in

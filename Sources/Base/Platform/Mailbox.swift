@@ -34,7 +34,7 @@ package final class Mailbox<Element: Sendable>: @unchecked Sendable {
         locked { if elements.count < limit { elements.append(element) } else { dropped += 1 } }
     }
 
-    /// Enqueues all elements of `batch` and empties it. Its storage may be swapped with that of an earlier batch.
+    /// Enqueues all elements of `batch` and empties it. To avoid copying, `batch` may get the storage of an earlier batch.
     package func put(all batch: inout [Element]) {
         guard !batch.isEmpty else { return }
         locked {

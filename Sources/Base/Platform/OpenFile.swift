@@ -41,9 +41,8 @@ package final class OpenFile: Sendable {
 
     deinit { close(descriptor) }
 
-    /// Opens a file, waiting up to a minute while file descriptors are exhausted. Use this on threads that may block,
-    /// where a failure would end the process. After a minute, ending the process is the best way to free its
-    /// descriptors.
+    /// Opens a file, waiting up to a minute while file descriptors are exhausted. Use this on a thread that may block, if a failure
+    /// to open the file would end the process. After a minute, ending the process is the best way to free its descriptors.
     package static func waitingForDescriptor(_ path: String, _ mode: Mode) throws(FileError) -> OpenFile {
         for _ in 0..<6000 {
             do throws(FileError) {
@@ -184,6 +183,6 @@ package final class OpenFile: Sendable {
         guard ftruncate(descriptor, off_t(length)) == 0 else { throw FileError("truncate", path) }
     }
 
-    /// Makes the next read come from the disk, not from what a killed process or a failed sync left in memory.
+    /// Drops cached pages, so that the next read sees the disk, not unsynced data left by a killed process or a failed sync.
     package func dropFromCache() { posix_fadvise(descriptor, 0, 0, POSIX_FADV_DONTNEED) }
 }

@@ -18,8 +18,8 @@ package enum SecretFile {
         path.removing(prefix: variablePrefix).flatMap(ProcessEnvironment.value).map { Array($0.utf8) }
     }
 
-    /// Returns the file's first line without surrounding space. It must not be empty, and the file may have up to 64
-    /// KiB, because OAuth tokens can be long.
+    /// Returns the file's first line without surrounding spaces. The line must not be empty. The file may have up to 64 KiB,
+    /// because OAuth tokens can be long.
     package static func read(_ path: String) throws(Refusal) -> [UInt8] {
         if let problem = problem(of: path) { throw Refusal(text: problem) }
         switch variable(path).map(Result.success) ?? readFile(path, limit: 64 << 10) {
@@ -53,9 +53,9 @@ package enum SecretFile {
         return nil
     }
 
-    /// Container runtimes provide secrets with mode 444 or 644, on a read-only mount or as copies in /run/secrets.
+    /// Whether a container runtime provided the file. Runtimes use mode 444 or 644, on a read-only mount or in /run/secrets.
     private static func isFromContainerRuntime(_ path: String, mode: mode_t) -> Bool {
-        // Make no exception under systemd: ProtectSystem also mounts ordinary files read-only, and other users can read those.
+        // Always false under systemd: ProtectSystem also mounts ordinary files read-only, and other users can read those files.
         guard ProcessEnvironment.value("SYSTEMD_EXEC_PID") != "\(getpid())", FileAccess.hidden.isEmpty else {
             return false
         }

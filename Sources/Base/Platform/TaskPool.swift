@@ -4,8 +4,8 @@ internal import Synchronization
 
 /// The threads for tasks that do not belong on the event loop, such as HTTP requests.
 ///
-/// Swift's global executor would abort the process when file descriptors run out: while tasks wait for a thread, libdispatch
-/// opens files in /proc, and crashes if it cannot (`_dispatch_workq_count_runnable_workers`).
+/// Swift's global executor is avoided because it aborts the process when file descriptors run out: while tasks wait for a thread,
+/// libdispatch opens files in /proc, and crashes if that fails (`_dispatch_workq_count_runnable_workers`).
 package final class TaskPool: TaskExecutor {
     package static let shared = TaskPool(threads: max(4, processorCount))
 

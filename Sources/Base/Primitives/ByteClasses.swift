@@ -7,7 +7,7 @@ extension UnsafeRawBufferPointer {
 
     /// Whether any byte passes a test.
     ///
-    /// - Parameter test: Gets eight bytes, and sets the high bit of some byte if any matches. It may see a byte twice.
+    /// - Parameter test: Given eight bytes as a word, returns a word with a high bit set if any byte matches. Bytes may repeat.
     @inline(__always)
     func hasByte(_ test: (UInt64) -> UInt64) -> Bool {
         let highestBits = UInt64(repeating: 0x80)

@@ -1,7 +1,7 @@
 /// Searching and splitting by UTF-8 bytes.
 ///
-/// The standard `String` methods compare grapheme clusters. They miss a delimiter that is followed by a combining mark or
-/// preceded by a prepend character such as U+0600, and the LF of a CRLF (UAX #29). Other programs' parsers do not, so use
+/// The standard `String` methods compare grapheme clusters. They miss a delimiter that is followed by a combining mark or preceded
+/// by a prepend character such as U+0600, and the LF of a CRLF (UAX #29). Other programs' parsers find those delimiters, so use
 /// these methods for any text that may be non-ASCII.
 extension String {
     /// The first occurrence of a non-empty pattern. The generic `firstRange(of:)` is too slow for message bodies.

@@ -121,8 +121,8 @@ private func crockfordValue(_ byte: UInt8) -> UInt8? {
 
 /// Generates increasing IDs. The random bits come from the caller's seed.
 ///
-/// They keep increasing if the wall clock goes back by up to a minute. After a longer step they follow the clock, because the
-/// history and erasures take a message's time from its ID: one ID from the future must not misdate all later ones.
+/// IDs keep increasing if the wall clock goes back by up to a minute. After a longer step they follow the clock instead: the
+/// history and erasures take a message's time from its ID, so one ID from the future must not misdate all later messages.
 package struct ULIDGenerator: Sendable {
     private var random: SeededRandom
     private var last = ULID.zero
@@ -130,7 +130,7 @@ package struct ULIDGenerator: Sendable {
 
     package init(seed: UInt64) { random = SeededRandom(seed: seed) }
 
-    /// Makes the next ID greater than `floor`, such as the highest ID found on disk, unless that is from the future.
+    /// Makes the next ID greater than `floor`, such as the highest ID found on disk, unless `floor` is over a minute in the future.
     package mutating func raise(to floor: ULID) {
         guard floor > last else { return }
         last = floor

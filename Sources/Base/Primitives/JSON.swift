@@ -1,4 +1,4 @@
-/// The general JSON value, for documents that have no `Codable` type: events, the providers' responses, generated settings.
+/// A generic JSON value, for documents without a `Codable` type: events, provider-compatible API responses, generated settings.
 ///
 /// It has its own writer, because every message has several events, and `JSONEncoder` would cost as much as relaying the
 /// message. Writing is recursive, so code that builds a value from outside data must limit its depth (see `JSONSize`).
@@ -10,7 +10,7 @@ package enum JSON: Sendable {
     case null
     case list([JSON])
     case members([(name: String, value: JSON)])
-    /// Omitted from an object, because some receivers fail on `null`. Written as `null` elsewhere.
+    /// No value: the member is omitted from an object, because some receivers fail on `null`. Elsewhere it is written as `null`.
     case absent
 
     package static func object(_ members: KeyValuePairs<String, JSON>) -> JSON { .members(members.map { ($0, $1) }) }

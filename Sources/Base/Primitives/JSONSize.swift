@@ -1,5 +1,5 @@
-/// Measures JSON without parsing it. Decoding JSON of unknown structure with `JSONDecoder` throws several errors per value, each
-/// with the whole path to that value, so callers check these figures first.
+/// Counts the values and the nesting depth of JSON without parsing it. Callers check both before decoding JSON of unknown
+/// structure, which is expensive: `JSONDecoder` throws several errors per value, each with the whole path to that value.
 package struct JSONSize {
     /// The number of JSON values, including nested ones. It is an overestimate: each empty list or object counts twice.
     package private(set) var values = 1

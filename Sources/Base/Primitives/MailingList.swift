@@ -1,4 +1,4 @@
-/// A list from which recipients can unsubscribe. It is known only by its name.
+/// Mailing lists from which recipients can unsubscribe. A list is identified by its name, and has no other properties.
 package enum MailingList {
     /// The name that stands for all lists of a sender.
     package static let all = "*"

@@ -1,7 +1,7 @@
 /// A reproducible random generator: xoshiro256**, seeded by SplitMix64 (Blackman & Vigna 2018).
 ///
-/// The targets without I/O get all their randomness from such a generator. The program seeds it from the system, and
-/// the simulator from the seed of its plan.
+/// The modules that do no I/O get all their randomness from this generator. In production the seed comes from the system, and in
+/// the simulator from the run's seed.
 package struct SeededRandom: RandomNumberGenerator, Sendable {
     private var a, b, c, d: UInt64
 

@@ -69,7 +69,7 @@ public struct WallTime: Hashable, Comparable, Sendable {
     }
 }
 
-/// Simultaneous readings of the monotonic clock and the wall clock, taken after the event that they apply to.
+/// Simultaneous readings of the monotonic clock and the wall clock. Take them after the event being handled has occurred.
 package struct Now: Hashable, Sendable {
     package var instant: Instant
     package var wall: WallTime

@@ -1,5 +1,5 @@
 extension BidirectionalCollection<UInt8> {
-    /// At most `limit` bytes of UTF-8 text, without a partial character at the end. `prefix` may leave one, which decodes as U+FFFD.
+    /// At most `limit` bytes of UTF-8 text, cut between characters. `prefix` could split a character, which then decodes as U+FFFD.
     package func characterSafePrefix(_ limit: Int) -> SubSequence {
         var end = index(startIndex, offsetBy: limit, limitedBy: endIndex) ?? endIndex
         // A character has at most three continuation bytes (RFC 3629 §3).

@@ -50,7 +50,7 @@ package final class Database {
         }
     }
 
-    /// A prepared statement. Callers keep one that runs often, to avoid looking it up by its SQL text.
+    /// A prepared statement. For a frequent statement, callers keep this value to avoid a lookup by SQL text each time.
     package struct Statement {
         fileprivate let handle: OpaquePointer
 

@@ -21,7 +21,8 @@ package struct AliasTable: Hashable, Sendable {
     package static let maximumAddresses = 1000
     package static let maximumDepth = 100
 
-    /// By `Address.lookupKey`. A key or target without a local part (`@example.com`) stands for every address of the domain.
+    /// The targets of each alias, keyed by `Address.lookupKey`. A key without a local part (`@example.com`) matches the whole
+    /// domain, and such a target keeps the recipient's local part.
     private var entries: [String: [Address]] = [:]
     /// The characters that start an address extension, as `+` in `ann+news@example.com`.
     package var delimiters: [UInt8] = []
@@ -39,7 +40,7 @@ package struct AliasTable: Hashable, Sendable {
         set { entries[name.lookupKey] = newValue }
     }
 
-    /// The final addresses, each once. An alias that lists itself is delivered to, and is not expanded again.
+    /// Expands aliases recursively, without duplicates. An alias that lists itself as a target receives the mail too.
     package func expand(_ address: Address) throws(Failure) -> [Address] {
         guard !isEmpty, self.targets(of: address) != nil else { return [address] }
         var result: [Address] = []
@@ -82,7 +83,7 @@ package struct AliasTable: Hashable, Sendable {
 }
 
 extension Address {
-    /// Ignores case, quotes around the local part, and whether an international domain is written in Unicode or ASCII.
+    /// The key for comparing addresses. It ignores case, quotes around the local part, and Unicode versus ASCII in the domain.
     package var lookupKey: String {
         let key = withASCIIDomain.description.lowercased()
         guard localPart.count > 2, localPart.first == UInt8(ascii: "\"") else { return key }

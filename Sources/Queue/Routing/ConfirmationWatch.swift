@@ -2,8 +2,8 @@ package import Primitives
 
 /// Notices when an upstream that normally confirms deliveries accepts mail and reports nothing (`ops/docs/resending.md`).
 ///
-/// Any node may get the report on another's mail, so the nodes gossip their counts. Their conclusion, the `State`, is a cluster
-/// record, and so survives restarts.
+/// Any node may receive the report on mail that another node sent, so the nodes gossip their counts. The resulting `State` is
+/// stored in a cluster record, and so survives restarts.
 package struct ConfirmationWatch: Sendable {
     package struct Silence: Hashable, Sendable {
         package var start: WallTime
@@ -15,9 +15,9 @@ package struct ConfirmationWatch: Sendable {
     }
 
     package struct State: Hashable, Sendable {
-        /// The time within which nine of ten confirmations arrive; nil unless the upstream reports on most of its mail.
+        /// The 90th percentile of the delay until a confirmation arrives; nil unless the upstream reports on most of its mail.
         package var usual: Duration?
-        /// The current or the last silence.
+        /// The current or most recent period in which the upstream's reports were missing.
         package var silence: Silence?
 
         package init() {}
@@ -38,7 +38,7 @@ package struct ConfirmationWatch: Sendable {
     package private(set) var state = State()
     private var adopted: [UInt8]?
     private var changedAt: Instant?
-    /// The transactions and reports that each node has counted since its start.
+    /// The accepted transactions and the reports that this node (`own`) and each peer have counted since they started.
     private var own = (accepted: UInt64(0), reported: UInt64(0))
     private var peers: [String: (accepted: UInt64, reported: UInt64)] = [:]
     /// The cluster's counts of accepted transactions and of reports. Both are halved when the reports exceed 1,000.
@@ -89,7 +89,7 @@ package struct ConfirmationWatch: Sendable {
 
     // MARK: Conclusions
 
-    /// Returns a new state, if there is one to store.
+    /// Re-evaluates the state. Returns the new state for the caller to store, or nil if it is unchanged.
     package func review(at now: Now) -> State? {
         var new = state
         if state.isSilent {
@@ -114,12 +114,12 @@ package struct ConfirmationWatch: Sendable {
         state.usual != nil && isUnanswered(for: state.limit / 2, at: now)
     }
 
-    /// Whether a silent upstream should get a message, without which its recovery would go unnoticed.
+    /// Whether to send a probe message through a silent upstream. Without probes, its recovery would go unnoticed.
     package func isProbeDue(at now: Instant) -> Bool {
         [lastAccepted, changedAt].allSatisfy { $0.map { now - $0 >= ConfirmationWatch.probeInterval } ?? true }
     }
 
-    /// A message was routed to the upstream, so no other probe is due.
+    /// Records that a message was routed to the upstream, which postpones the next probe.
     package mutating func probed(at now: Instant) { lastAccepted = now }
 
     private func isUnanswered(for time: Duration, at now: Instant) -> Bool {
@@ -150,7 +150,7 @@ package struct ConfirmationWatch: Sendable {
     package var published: [UInt8] { encode([own.accepted, own.reported]) }
 
     package mutating func absorb(_ published: [UInt8], from peer: String, at now: Now) {
-        // A peer's first counts are of unknown age, and lower ones mean that it has restarted.
+        // A peer's first counts are only a baseline, because their age is unknown. So are lower counts, which follow a restart.
         guard let new = decode(2, from: published), let old = peers.updateValue((new[0], new[1]), forKey: peer) else {
             return
         }

@@ -30,7 +30,7 @@ package struct SuppressionSettings: Hashable, Sendable {
     /// Whether a hard bounce adds the recipient to the suppression list.
     package var hardBounces = true
     package var expiry = Duration.days(90)
-    /// After a provider's outage is detected, how long its rejections of recently working addresses are deferred, not bounced.
+    /// How long a provider's outage is assumed to last. Meanwhile, its rejections of recently valid addresses only defer mail.
     package var outageDeferral = Duration.hours(12)
     package init() {}
 }

@@ -63,7 +63,7 @@ package struct DeliveryWindow: Hashable, Sendable {
         return nil
     }
 
-    /// Whether the change to `offsets[change]` skipped a whole window, less than the window's length before `time`.
+    /// Whether the clock change at `offsets[change]` skipped a whole window, and the replacement window is still open at `time`.
     private func replacesSkippedWindow(_ time: WallTime, change: Int) -> Bool {
         guard change > 0, time < offsets[change].from + length else { return false }
         let gapStart = offsets[change].from + .seconds(offsets[change - 1].seconds)

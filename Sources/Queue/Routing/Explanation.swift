@@ -8,7 +8,7 @@ package struct Explanation: Hashable, Sendable {
         /// The upstream does not accept the null reverse-path.
         case nullSender = "no null sender"
         case blocked
-        /// The upstream has failed this mail too often, or is too slow for it.
+        /// The upstream is temporarily excluded for such mail, because it failed too often or was too slow (`OutlierDetector`).
         case ejected
         case budgetSpent = "budget spent"
         case limitUsedUp = "limit used up"
@@ -27,7 +27,7 @@ package struct Explanation: Hashable, Sendable {
     package var cost: Double
     /// The effective weight: the product of the configured weight and the factors.
     package var weight: Double
-    /// The upstream's share, 0 to 1, of this route's mail to this provider, including exploration.
+    /// The upstream's share, 0 to 1, of this route's mail to this provider, including its part of `RoutingSettings.exploration`.
     package var share: Double
     package var obstacle: Obstacle?
     /// For a blocked upstream, when the next probe message may be sent.

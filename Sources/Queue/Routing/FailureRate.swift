@@ -12,7 +12,7 @@ package struct FailureRate: Hashable, Sendable {
     /// From 0 to 1. It changes only with a new result.
     package var share: Double { results > 0 ? failures / results : 0 }
 
-    /// The remaining weight of the failures.
+    /// The number of failures, decayed to `now`.
     package func failures(at now: Instant) -> Double {
         failures * Decay.factor(from: updated, to: now, perNanosecond: perNanosecond)
     }

@@ -1,12 +1,12 @@
 package import Primitives
 
-/// Decides for which mail an upstream is ejected, and for how long (`ops/docs/failover.md`). The model is Envoy's outlier
-/// detection.
+/// Decides for which mail a failing upstream is ejected (temporarily excluded from routing), and for how long
+/// (`ops/docs/failover.md`). The design follows Envoy's outlier detection.
 ///
-/// The caller reports as failures only those that the upstream is shown to have caused. Each is recorded in up to four
-/// scopes, and the narrowest scope with enough failures is ejected. So one sender's or one domain's trouble moves no other mail.
+/// The caller reports only failures that the upstream is known to have caused. Each is recorded in up to four scopes, and the
+/// ejection covers the narrowest scope with enough failures, so a problem with one sender or domain reroutes no other mail.
 package struct OutlierDetector: Sendable {
-    /// The mail of one sender to one destination, both as hashes. Zero matches any.
+    /// The mail from one sender to one destination, both given as hashes. Zero matches any sender or destination.
     package struct Scope: Hashable, Comparable, Sendable {
         package static let all = Scope(sender: 0, destination: 0)
 
@@ -57,7 +57,7 @@ package struct OutlierDetector: Sendable {
 
     private struct Record: Sendable {
         var window = Window()
-        /// At high volume, a window can have many failures by chance. This rate then covers far more results, and must confirm it.
+        /// At high volume, `window` can have many failures by chance. This rate covers far more results, and must be high too.
         var rate = FailureRate(halfLife: .seconds(3))
         var lastFailure: Instant
     }
@@ -70,11 +70,11 @@ package struct OutlierDetector: Sendable {
     private static let longestPeriod = Duration.minutes(5)
     /// After an ejection ends, the upstream's traffic grows from 10 % to 100 % of its usual share within this time.
     private static let returnTime = Duration.seconds(30)
-    /// If the upstream works for this long after an ejection, the next one is short again.
+    /// If the upstream works for this long after an ejection, its next ejection lasts only `firstPeriod` again.
     private static let probation = Duration.minutes(10)
     /// How long failures count: long enough to detect a fault at one message a minute.
     private static let memory = Duration.hours(3)
-    /// Beyond these bounds, new narrow scopes are ignored.
+    /// The limits on `records` and `ejections`. Once one is reached, new scopes other than `Scope.all` are ignored.
     private static let maximumRecords = 1024
     private static let maximumEjections = 64
     private static let publishedScopes = 8
@@ -123,7 +123,8 @@ package struct OutlierDetector: Sendable {
         }
     }
 
-    /// Peers' failures count only as far as this node's own results agree, because a fault may affect a single node.
+    /// Whether the scope fails often enough for an ejection. Peers' failures count only if this node sees failures too, because a
+    /// fault may affect a single node.
     private func isOutlier(_ scope: Scope) -> Bool {
         guard let own = records[scope], own.rate.share >= Self.leastFailureShare else { return false }
         let windows = [own.window] + peers.values.compactMap { $0.windows[scope] }
@@ -134,7 +135,7 @@ package struct OutlierDetector: Sendable {
                 && failing.map(\.failures).reduce(0, +) >= Self.failuresInWindow
     }
 
-    /// The share of failures, 0 to 1, in a scope's window. A short window counts as if successes had preceded it.
+    /// The share of failures, 0 to 1, in a scope's window. A window with few results is padded with successes to `failuresInRow`.
     package func failureShare(in scope: Scope) -> Double {
         records[scope].map { Double($0.window.failures) / Double(max($0.window.count, Self.failuresInRow)) } ?? 0
     }
@@ -152,7 +153,7 @@ package struct OutlierDetector: Sendable {
         return period
     }
 
-    /// The part of its usual share of this mail that the upstream should get, 0 to 1.
+    /// The factor, 0 to 1, for the upstream's usual share of this mail: 0 while it is ejected, and then rising over `returnTime`.
     package func share(of mail: Scope, at now: Instant) -> Double {
         mail.enclosing.compactMap { ejections[$0]?.until }.map { until in
             now < until ? 0 : min(1, 0.1 + (now - until).inSeconds / Self.returnTime.inSeconds)

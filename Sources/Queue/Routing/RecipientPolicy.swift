@@ -9,7 +9,7 @@ package struct RecipientPolicy: Hashable, Sendable {
 
     /// The largest value of `smtp.maximumRecipients`, for which journal frames and the history are sized.
     package static let maximumRecipients = 50_000
-    /// Bounds the work for one message: each recipient can expand to the same 1,000 addresses, which are merged only later.
+    /// Limits the alias expansions per message. Each recipient can yield 1,000 addresses, and duplicates are removed only later.
     private static let maximumExpansions = 1_000_000
 
     package var aliases = AliasTable()
@@ -51,13 +51,13 @@ package struct RecipientPolicy: Hashable, Sendable {
         return permitted.contains { $0.lookupKey == redirect.lookupKey } ? permitted : permitted + [redirect]
     }
 
-    /// The addresses that receive one of Baton's own reports. There is no client to reject, so a forbidden address is
-    /// kept: the report is queued, and held if necessary.
+    /// The addresses that receive a delivery report that Baton generates. A forbidden address is returned unchanged, because there
+    /// is no client to send a rejection to: the report is queued, and held if necessary.
     package func destinations(ofReportTo sender: Address) -> [Address] {
         do { return try destinations(of: sender) } catch { return [sender] }
     }
 
-    /// Replaces each recipient by its destinations. An address that several of them lead to gets one copy.
+    /// Replaces each recipient by its destinations. An address that is a destination of several recipients gets only one copy.
     ///
     /// - Parameter isKept: Whether a recipient stays as it is.
     package func readdressed(

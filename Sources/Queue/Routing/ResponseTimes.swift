@@ -5,7 +5,7 @@ package struct ResponseTimes: Hashable, Sendable {
     /// An upstream is slow, or has stalled, if it takes this many times as long as usual.
     private static let factor = 4
     private static let shortestStall = Duration.seconds(5)
-    /// Bounds on the threshold for slowness: an upstream faster than this range is never slow, and a slower one always is.
+    /// Bounds on the threshold for `isSlow`: a time below this range never counts as slow, and a time above it always does.
     private static let slowRange = Duration.milliseconds(500)...Duration.seconds(2)
     /// `usual` follows a decrease at once, but an increase only with this half-life, so that an incident does not become the norm.
     private static let halfLife = Duration.hours(6)
@@ -29,13 +29,13 @@ package struct ResponseTimes: Hashable, Sendable {
 
     /// The wait for a reply after which a connection counts as stalled.
     ///
-    /// - Parameter others: The other upstreams' usual times. If this one is usually slow, the shortest of them sets its limit.
+    /// - Parameter others: The other upstreams' usual times. If this upstream is usually slow, the shortest time is used instead.
     package func stallLimit(among others: [Duration]) -> Duration {
         let own = usual ?? .zero
         return max(Self.shortestStall, (own > Self.slowRange.upperBound ? others.reduce(own, min) : own) * Self.factor)
     }
 
-    /// - Parameter peers: The usual times of comparable upstreams. They reveal one that has been slow since the node started.
+    /// - Parameter peers: The usual times of comparable upstreams, to detect that this upstream has been slow from the start.
     package func isSlow(among peers: [Duration]) -> Bool {
         guard let usual = usual.map({ peers.reduce($0, min) }) else { return false }
         return recent > min(max(usual * Self.factor, Self.slowRange.lowerBound), Self.slowRange.upperBound)

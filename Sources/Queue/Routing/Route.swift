@@ -36,7 +36,7 @@ package struct Route: Hashable, Sendable {
     package var users: [Glob] = []
     /// Ranges for the client's IP address. Behind a load balancer this is the original client's address.
     package var clients: [AddressRange] = []
-    /// Unlike the other lists, every entry must match.
+    /// Conditions on header fields. Unlike in the other lists, every entry must match.
     package var headers: [Header] = []
     /// The message, as received, must be larger than this.
     package var sizeOver: ByteCount?

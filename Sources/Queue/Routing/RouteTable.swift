@@ -13,11 +13,11 @@ struct RouteTable: Sendable {
     private var tiers: [[[Int]]] = []
     /// Per route, the set of all its upstreams.
     private var masks: [Router.Mask] = []
-    /// Per route, its bit in `Router.Marks`; 0 for a route without message-level conditions.
+    /// Per route, the bit in `Router.Marks` that stands for its message-level conditions; 0 if it has no such conditions.
     private var marks: [Router.Marks] = []
     /// Per route, the priority that it assigns. Cached because every job reads it, and reading `routes` would copy the whole route.
     private var priorities: [Int8?] = []
-    /// The message-level conditions behind each bit of `Router.Marks`. Routes with equal conditions share a bit.
+    /// For each bit of `Router.Marks`, the message-level conditions that it stands for. Routes with equal conditions share a bit.
     private var conditions: [Route] = []
     /// The numbers of the current configuration's routes, in configured order.
     private var current: [Int] = []

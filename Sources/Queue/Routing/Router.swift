@@ -44,7 +44,7 @@ package struct Router: Sendable {
     private(set) var paces: [Double] = []
     private(set) var hasProviderLimits: [Bool] = []
     var roundRobin: WeightedRoundRobin
-    // Reused by each choice, so that none allocates.
+    // Scratch space that `choose` reuses, so that it does not allocate memory.
     var candidates: [WeightedRoundRobin.Candidate] = []
     private let layout = AddressOnly()
 
@@ -92,8 +92,8 @@ package struct Router: Sendable {
 
     // MARK: Reloading
 
-    /// Whether `reconfigure` can apply this configuration. Upstream numbers and mark bits are never reused, so running
-    /// out of them requires a restart. So does changing an upstream's type.
+    /// Whether `reconfigure` can apply this configuration. Upstream numbers and `Marks` bits are never reused, so running out of
+    /// either requires a restart. Changing an upstream's type requires a restart too.
     package func canTake(upstreams new: [Upstream], routes: [Route]) -> Bool {
         Set(upstreams.map(\.name) + new.map(\.name)).count <= Router.maximumUpstreams && table.hasRoom(for: routes)
             && new.allSatisfy { one in upstreams.first { $0.name == one.name }.map { $0.kind == one.kind } ?? true }
@@ -122,7 +122,7 @@ package struct Router: Sendable {
         roundRobin = WeightedRoundRobin(upstreamCount: upstreams.count)
         reputation.add(upstreams: added.map(\.name))
         var limited = upstreams
-        // An account gets the lowest connection limit of its members, which must not come from a removed upstream.
+        // An account's connection limit is the lowest among its upstreams, so lift the limits of removed upstreams.
         for index in limited.indices where health[index].isRemoved {
             limited[index].maximumConnections = Int(Int32.max)
         }
@@ -191,8 +191,8 @@ package struct Router: Sendable {
         route(sender: subject.sender, recipient: subject.recipient, marks: marks(for: subject.facts))
     }
 
-    /// The route's upstreams, including fallbacks, that accept this kind of sender. If none accepts the null
-    /// reverse-path, all are returned, and MAIL then names a substitute sender.
+    /// The route's upstreams, including fallbacks. For the null reverse-path, only the upstreams that accept it are returned. If
+    /// none accepts it, all are returned, and MAIL then names a substitute sender.
     package func mask(route: Int, isNullSender: Bool) -> Mask {
         let all = table.mask(of: route)
         return isNullSender && all & nullSenderMask != 0 ? all & nullSenderMask : all

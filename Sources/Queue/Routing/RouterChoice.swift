@@ -4,15 +4,15 @@ package import Primitives
 extension Router {
     package enum Choice: Hashable, Sendable {
         case upstream(Int)
-        /// The provider blocks this upstream, and this message tests whether it still does. Send it as for `upstream`.
+        /// The provider blocks this upstream, and this message tests whether the block has ended. Send it like any other message.
         case probe(Int)
         /// The provider blocks every usable upstream, or has only just unblocked it. The next message may go at
         /// `nextProbe`.
         case noneTrusted(nextProbe: Instant)
-        /// The remaining upstreams have used up a daily limit or a budget, and will stay so for more than `longestWaitInLine`.
+        /// The remaining upstreams have used up a daily limit or a budget, and cannot take mail for more than `longestWaitInLine`.
         /// Retry at `until`.
         case noneFree(until: Instant)
-        /// Some upstream of the route was not excluded, but none is usable now.
+        /// The route has upstreams that were not excluded, but none of them is usable now.
         case noneUsable
         /// Every upstream of the route was excluded.
         case exhausted
@@ -32,13 +32,13 @@ extension Router {
 
     /// Replaces a configured weight of 0, so that such an upstream gets mail only when no other is usable.
     static let leastWeight = 1e-9
-    /// A usable upstream always gets a little mail: otherwise its recovery would not be noticed.
+    /// The lowest health factor of a usable upstream, which must still get some mail so that its recovery is noticed.
     private static let leastHealth = 0.01
     /// An upstream keeps its full weight while at least this fraction of its tightest limit is free, so that shares
     /// stay as configured until a limit is near.
     private static let fullWeightHeadroom = 0.25
-    /// An upstream whose limit is exhausted for longer than this is unusable. For a shorter time, mail waits in its
-    /// line.
+    /// An upstream is skipped if its limit stays exhausted for longer than this. For a shorter wait, mail can queue for the
+    /// upstream.
     private static let longestWaitInLine = Duration.seconds(30)
     private static let longestWaitWithCapacity = Duration.seconds(5)
     /// How often to recheck an exhausted budget, because no event signals the start of a new day.
@@ -47,8 +47,8 @@ extension Router {
 
     /// Chooses by weight among the usable upstreams that are not excluded, and advances the round robin.
     ///
-    /// If every candidate of a tier is briefly out of headroom, the one with the shortest expected wait is chosen. The
-    /// mail waits there until `limits.reserve` succeeds.
+    /// If every candidate of a tier has briefly reached a limit, the one with the shortest expected wait is chosen. The mail then
+    /// waits for that upstream until `limits.reserve` succeeds.
     ///
     /// - Parameters:
     ///   - idle: The upstreams with an idle connection, which may get slightly ahead of their share.
@@ -153,8 +153,8 @@ extension Router {
             headroom: min(1, headroom / Router.fullWeightHeadroom), cost: cost.factor(upstream: index))
     }
 
-    /// Converts a weight to a share. The `exploration` part is distributed by configured weight alone. If all factors
-    /// are 1, both parts agree and the shares are exactly as configured.
+    /// Converts an effective weight to a share of the mail. The fraction `settings.exploration` of all mail is distributed by
+    /// configured weight alone, and the rest by effective weight. If all factors are 1, the shares are exactly as configured.
     func share(of index: Int, weight: Double, weights: Double, configured: Double) -> Double {
         (1 - settings.exploration) * weight / weights + settings.exploration * self.weight(index) / configured
     }

@@ -4,7 +4,7 @@ internal import Primitives
 package struct RoutingSettings: Hashable, Sendable {
     /// The time after which a delivery result has half its weight in the reputation. Must be positive.
     package var halfLife = Duration.hours(1)
-    /// An upstream's weight is multiplied by its trust to this power. 0 ignores reputation.
+    /// An upstream's weight is multiplied by its estimated success rate raised to this power. 0 ignores reputation.
     package var exponent = 2.0
     /// The share of mail, 0 to 1, that is distributed among unblocked upstreams by configured weight alone, so that a
     /// recovery is noticed.

@@ -51,7 +51,7 @@ package struct Upstream: Hashable, Sendable {
     package var maximumMessageSize: ByteCount?
     /// Whether the upstream accepts the null reverse-path. If not, bounces use `bounces.from` in MAIL.
     package var nullSender = true
-    /// Whether the upstream rejects mail with several DKIM signatures. Nil assumes this only of Amazon SES.
+    /// Whether the upstream rejects mail with several DKIM signatures. If nil, only Amazon SES is assumed to do so.
     package var singleSignature: Bool?
     /// Header fields, as values by name, that are added to each message that lacks them.
     package var defaultHeaders: [String: String] = [:]

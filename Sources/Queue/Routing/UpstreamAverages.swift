@@ -8,7 +8,7 @@ package struct UpstreamAverages: Hashable, Sendable {
     private static let sampleWeight = 0.125
     /// The failure rate also decays with time, so that a rarely used upstream is not judged by old failures.
     private static let failuresHalfLife = Duration.minutes(1)
-    /// A failure rate up to this is ignored. A single outage raises the rate to an eighth.
+    /// A failure rate up to this does not reduce the weight. A single outage raises the rate only to an eighth.
     private static let ordinaryFailures = 0.25
     /// Transactions that take longer than this reduce the upstream's weight.
     private static let slowTransaction = Duration.seconds(5)
@@ -29,9 +29,9 @@ package struct UpstreamAverages: Hashable, Sendable {
         failures * Decay.factor(now - failuresAt, halfLife: UpstreamAverages.failuresHalfLife)
     }
 
-    /// The health factor of the weight. It is normally 1, so that small differences in speed do not shift the
-    /// configured shares. If more than a quarter of the connections fail, it is the success rate. If transactions take
-    /// longer than 5 s, it is multiplied by 5 s divided by their duration.
+    /// The health factor of the upstream's weight. It is normally 1, so that small differences in speed do not shift the configured
+    /// shares. If more than a quarter of the connections fail, the factor is the success rate. If transactions take longer than 5
+    /// s, the factor is also multiplied by 5 s divided by their duration.
     package func factor(at now: Instant) -> Double {
         var factor = 1.0
         if failures > UpstreamAverages.ordinaryFailures {

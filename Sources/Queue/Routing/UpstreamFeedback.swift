@@ -4,13 +4,13 @@ package struct UpstreamFeedback: Hashable, Sendable {
     package enum Form: String, Hashable, Sendable, CaseIterable { case ses, sendgrid, mailgun, postmark, plain }
 
     package var form: Form
-    /// Holds Mailgun's signing key, Postmark's `user:password` or header value, or the bearer token for the `plain` form.
+    /// The file with Mailgun's signing key, Postmark's `user:password` or header value, or the bearer token for the `plain` form.
     package var secretFile: String?
     /// SendGrid's verification key: base64 of DER, or PEM.
     package var publicKeyFile: String?
     /// The ARNs of the SNS topics to accept. If empty, every subscription request is refused.
     package var topics: [String] = []
-    /// Replaces the signing certificate that SNS messages name, for an SNS-compatible service on a private network.
+    /// A signing certificate that overrides the one named in SNS messages, for an SNS-compatible service on a private network.
     package var certificateFile: String?
 
     package init(_ form: Form) { self.form = form }

@@ -27,10 +27,10 @@ package struct UpstreamHealth: Hashable, Sendable {
 
     /// The time between probes after a rejected login. Each attempt may count towards locking the account.
     private static let loginGap = Duration.minutes(1)
-    /// The longest backoff for an upstream that accepts connections and then fails.
+    /// The longest backoff for an upstream that accepts connections, but fails again before it answers a transaction.
     private static let longestWait = Duration.seconds(30)
 
-    /// After a concurrency limit is reported, one more connection is allowed after `firstGrowth`, then one per `growthInterval`.
+    /// After the upstream reports its connection limit, one more is allowed after `firstGrowth`, then one per `growthInterval`.
     private static let firstGrowth = Duration.seconds(5)
     private static let growthInterval = Duration.seconds(1)
 
@@ -57,7 +57,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     package var isRefusing = false {
         didSet { if isRefusing { allowedConnections = 1 } }
     }
-    /// No new connection is opened before this time, because one was refused while others were working.
+    /// No new connection is opened before this time, because the upstream refused a connection while others were working.
     package private(set) var holdOpeningUntil: Instant?
     /// When `allowedConnections` may grow next; nil unless a concurrency limit has reduced it.
     private var nextGrowth: Instant?
@@ -181,7 +181,7 @@ package struct UpstreamHealth: Hashable, Sendable {
         return max(.zero, probe - now)
     }
 
-    /// Handles a refused connection while `open` others work: lowers the limit to `open`, and opens none for five seconds.
+    /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s.
     package mutating func refusedMore(than open: Int, at now: Instant) {
         averages.connectionFailed(at: now)
         allowedConnections = max(1, open)
@@ -205,8 +205,8 @@ package struct UpstreamHealth: Hashable, Sendable {
         return true
     }
 
-    /// Records an answered transaction, and allows one more connection, which doubles their number each round trip.
-    /// Returns true if this ends an outage, as can happen on a connection that predates the outage.
+    /// Records an answered transaction, and allows one more connection, so the limit doubles with each round of transactions.
+    /// Returns true if this ends an outage, which can happen on a connection that was opened before the outage.
     package mutating func answered(transaction: Duration? = nil, at now: Instant) -> Bool {
         if let transaction { averages.answered(transaction) }
         lastAnswer = now

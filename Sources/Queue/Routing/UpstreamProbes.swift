@@ -3,9 +3,9 @@ internal import SMTP
 
 /// Coordinates among the nodes the probing of an upstream that is down, and holds the peers' reports on it.
 ///
-/// The nodes that see the upstream down form a ring, ordered by name. Each publishes the time of its last probe. The
-/// next node probes one gap later, and the one after that two gaps later. The schedule therefore survives late or lost
-/// gossip, a dead node costs one gap, and the whole cluster sends at most one probe per gap.
+/// The nodes that see the upstream down form a ring, ordered by name. Each publishes the time of its last probe. The next node in
+/// the ring probes one interval (`gap`) later, and the node after that two intervals later. The schedule therefore survives late or
+/// lost gossip, a dead node delays probing by one interval, and the cluster sends at most one probe per interval.
 struct UpstreamProbes: Hashable, Sendable {
     /// One node's report on the upstream.
     struct View: Hashable, Sendable {
@@ -19,11 +19,11 @@ struct UpstreamProbes: Hashable, Sendable {
     }
 
     static let shortGap = Duration.milliseconds(1100)
-    /// The gap after an outage has lasted a minute. It is short enough for traffic to resume within 5 s of the
-    /// recovery, even if one node of the ring has died.
+    /// The probe interval once an outage has lasted a minute. It is short enough for traffic to resume within 5 s of the recovery,
+    /// even if one node of the ring has died.
     static let longGap = Duration.milliseconds(1750)
     static let shortGapEnds = Duration.minutes(1)
-    /// An extra wait before taking over a missed turn, because the report of that probe may still be in transit.
+    /// An extra wait before probing in place of a node that seems to have missed its turn, as its report may still be in transit.
     static let grace = Duration.milliseconds(500)
     /// For this long after an outage begins, a node does not yet know which peers also see the upstream down.
     static let uncertainty = Duration.seconds(2)
@@ -36,7 +36,7 @@ struct UpstreamProbes: Hashable, Sendable {
     static let maximumReason = 120
     /// How long an outage must last on this node before peers' successes prove that the fault is local.
     static let ownFaultAfter = Duration.seconds(3)
-    /// A peer's success this soon after the outage began proves nothing, because it may have been in flight already.
+    /// A peer's success this soon after the outage began proves nothing, because its transaction may have begun before the outage.
     static let contactMargin = Duration.seconds(1)
 
     let me: String
@@ -54,7 +54,7 @@ struct UpstreamProbes: Hashable, Sendable {
     var alive: [String] = []
     /// True if this node's report has changed and must be published at the next heartbeat.
     var hasChanged = false
-    /// Whether a peer has asked this node to publish each contact with the upstream, even if that peer does not report it down.
+    /// Whether a peer has asked this node to publish each contact with the upstream, as it does anyway if a peer reports an outage.
     var isWatched = false
     private(set) var views: [String: View] = [:]
     /// Each peer's last encoded report, so that a repeated one is not mistaken for a new one.
@@ -112,7 +112,7 @@ struct UpstreamProbes: Hashable, Sendable {
             let distance = (before - its + count) % count
             next = max(next, probe + step * distance + (distance > 1 ? UpstreamProbes.grace : .zero))
         }
-        // After a rejected login this node's gap is long. Peers that probe at short gaps must not postpone its turn forever.
+        // After a rejected login this node probes rarely. Peers that probe more often must not postpone its turn forever.
         if gap > UpstreamProbes.longGap { next = min(next, (last ?? began) + step * (count + 1)) }
         next = max(next, earliest ?? next)
         return min(next, invited ?? next)

@@ -27,7 +27,7 @@ struct WeightedRoundRobin: Sendable {
     /// The limit on (route, provider) pairs with state. Beyond it the least recently used are evicted, which only
     /// affects the order of their next few turns.
     static let maximumPairs = 4096
-    /// How many messages an upstream may get ahead of its share, and another fall behind, to reuse an idle connection.
+    /// To reuse an idle connection, an upstream may get this many messages ahead of its share, and another as far behind.
     private static let stickiness = 2.0
     /// Credits that differ by less than this are equal, apart from rounding. The route's earlier upstream wins a tie.
     private static let tie = 1e-9
@@ -69,9 +69,9 @@ struct WeightedRoundRobin: Sendable {
         return best
     }
 
-    /// Creates a pair's state, advanced by a random number of turns. Most providers get little mail, and would
-    /// otherwise all start with the heaviest upstream. `other` gets much mail, so it starts at the beginning of a
-    /// round.
+    /// Creates a pair's state, advanced by a random number of turns. Most providers get little mail, and the first message for each
+    /// would otherwise always go to the upstream with the highest weight. The provider `other` gets much mail, so its state is not
+    /// advanced.
     private mutating func insert(
         _ key: Key, _ candidates: [Candidate], _ random: inout SeededRandom, at now: Instant
     ) -> Dictionary<Key, Pair>.Index {

@@ -22,8 +22,8 @@ enum Apportionment {
         return parts
     }
 
-    /// Divides in proportion to demand, after minimum shares. A node with demand gets at least a tenth of an equal
-    /// share. An idle node keeps up to a hundredth of the whole, so that its first message need not wait.
+    /// Gives each node a minimum share, and divides the rest in proportion to demand. A node with demand gets at least a tenth of
+    /// an equal share. An idle node keeps up to a hundredth of the whole, so that its first message need not wait.
     static func divided(_ whole: Int, wants: [Double]) -> [Int] {
         guard !wants.isEmpty, wants.contains(where: { $0 > 0 }) else {
             return proportional(whole, wants.map { _ in 1 })
@@ -34,8 +34,8 @@ enum Apportionment {
         return zip(floors, rest).map { $0 + $1 }
     }
 
-    /// Divides connections. First each node with demand gets one, in the given `order`, while they last. Further
-    /// connections go in proportion to demand, and the rest in equal parts.
+    /// Divides a connection limit. First each node with demand gets one connection, in the given `order`, until none is left.
+    /// Further connections go in proportion to the unmet demand, and any surplus is divided equally.
     static func connections(_ whole: Int, wants: [Int], order: [Int]) -> [Int] {
         var parts = wants.map { _ in 0 }
         var left = max(0, whole)

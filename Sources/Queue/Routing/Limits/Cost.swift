@@ -15,7 +15,7 @@ package struct Cost: Sendable {
         package var month = 0.0
     }
 
-    /// The spending of each node in one day or month.
+    /// Each node's spending at one upstream in one day or month.
     fileprivate struct Account: Hashable, Sendable {
         /// `2026-12-01` or `2026-12`.
         var period = ""
@@ -104,7 +104,7 @@ package struct Cost: Sendable {
         overBudget(upstream: upstream) == nil ? entries[upstream].preferred : 0
     }
 
-    /// The budget that is used up, for the problem `upstream-budget-spent`. If both are, this is the monthly one.
+    /// The budget that is used up, for the problem `upstream-budget-spent`. If both are used up, returns the monthly budget.
     package func overBudget(upstream: Int) -> Budget? {
         let entry = entries[upstream]
         if let month = entry.budgets.month, entry.month.sum >= month { return .month }
@@ -129,7 +129,7 @@ package struct Cost: Sendable {
 
     // MARK: Records
 
-    /// This node's cluster records `spent/…` that are due. Call this about once a second: it also detects a new day.
+    /// This node's cluster records `spent/…` that need to be written. Call this about once a second: it also detects a new day.
     package mutating func recordsToWrite(at now: Now) -> [(key: String, value: [UInt8], expiry: WallTime)] {
         observe(now.wall)
         if let nextWrite, now.instant < nextWrite { return [] }

@@ -2,10 +2,10 @@ internal import Primitives
 
 /// How many messages or recipients this node has sent today under a daily limit, and how many it has durably reserved.
 ///
-/// The cluster record holds the reservation. The node never exceeds it until a higher one is on disk, so after a crash
-/// the record is at least the amount used.
+/// The node's cluster record holds the reservation. The node sends more than that only after a higher reservation is on disk, so
+/// after a crash the recorded value is at least the amount used.
 struct DayCount: Hashable, Sendable {
-    /// The time between two writes of a counter, unless mail is waiting for the next one.
+    /// The minimum time between two writes of the reservation, unless mail is waiting for a higher one.
     static let writeInterval = Duration.seconds(3)
     /// A write is assumed to be durable after this time, even without a confirmation.
     private static let durableAfter = Duration.seconds(1)
@@ -16,11 +16,11 @@ struct DayCount: Hashable, Sendable {
     private var durable = 0
     private var pending: (value: Int, at: Instant)?
     private(set) var writtenAt: Instant?
-    /// Whether this node wrote its record so recently that another node's simultaneous reservation may not have arrived yet.
+    /// Whether this node wrote its reservation so recently that one written by a peer at the same time may not have arrived yet.
     private(set) var isRacing = false
     /// The count that a previous process of this node recorded. It is included in `used`.
     private var inherited = 0
-    /// `used` as last noted in each hour of the day.
+    /// For each hour of the day so far, the last value of `used` that `note(hour:)` saw in that hour.
     private(set) var hours: [Int] = []
 
     mutating func begin(day: Int) {
@@ -70,7 +70,7 @@ struct DayCount: Hashable, Sendable {
     /// - Parameters:
     ///   - ahead: The additional use expected during the next few writes; at least 1.
     ///   - allotment: This node's share, which caps the reservation.
-    ///   - need: The largest amount that was refused since the last call.
+    ///   - need: The size of the largest transaction that had to wait for this limit since the last call.
     mutating func toWrite(ahead: Int, allotment: Int, need: Int, isIdle: Bool, at now: Instant) -> Int? {
         let age = writtenAt.map { now - $0 } ?? DayCount.writeInterval
         isRacing = age < DayCount.durableAfter

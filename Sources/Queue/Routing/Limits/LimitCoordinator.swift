@@ -3,7 +3,7 @@ internal import Primitives
 /// A node as the coordinator sees it in one round.
 struct LimitsMember: Sendable {
     var name: String
-    /// The version of this coordinator's grants that the node applies; 0 for none.
+    /// The version of this coordinator's grants that the node reports using; 0 for none.
     var acknowledged: UInt64 = 0
     /// True if the node has not been heard from recently. It gets no new grants, and its old ones are not yet
     /// reassigned.
@@ -42,7 +42,7 @@ struct LimitCoordinator: Sendable {
         var holdings: [String: Holding] = [:]
         var wantedAt: Instant
         var changedAt: Instant
-        /// The number of missing nodes, and the total share withheld for them in case they are delivering behind a partition.
+        /// The number of unreachable nodes, and the total share withheld for them in case they are cut off but still sending.
         var withheld = (nodes: 0, amount: 0)
     }
 
@@ -162,8 +162,8 @@ struct LimitCoordinator: Sendable {
         return whole
     }
 
-    /// Sets aside an equal share for each unreachable node. For a daily limit, it is a share of what was left when the number of
-    /// unreachable nodes last changed.
+    /// Sets aside an equal share for each unreachable node. For a daily limit, the shares are computed from the quota that was left
+    /// when the number of unreachable nodes last changed.
     private static func withhold(
         _ entry: inout Allocation, for nodes: Int, of known: Int, _ wants: [LimitWant?], elsewhere: Int
     ) {
@@ -202,7 +202,7 @@ struct LimitCoordinator: Sendable {
             kind: whole.kind, total: whole.total, day: whole.day, wantedAt: now, changedAt: .init(nanoseconds: 0))
         for member in members {
             var has = LimitCoordinator.claim(of: member, id, whole, known: known)
-            // A node that has just started may by now apply an earlier version of the grants, which divides this limit equally.
+            // A node that was waiting for a coordinator may since have applied older grants, which give it an equal share.
             if version > 0, !member.usesEqualShare, whole.kind != .day { has = max(has, whole.total / max(1, known)) }
             entry.holdings[member.name] = Holding(granted: has, ceiling: has, heldAt: now, since: now)
         }
@@ -248,7 +248,7 @@ struct LimitCoordinator: Sendable {
                 room -= holdings[index].ceiling
             }
             for index in holdings.indices where targets[index] > holdings[index].granted {
-                // Raising a grant up to its ceiling needs no room, because the ceiling is already counted.
+                // Raising a grant up to its ceiling uses none of `room`, because the ceiling was already subtracted from it.
                 let ceiling = holdings[index].ceiling
                 let raised = min(targets[index], ceiling + max(0, room))
                 guard raised > holdings[index].granted else { continue }
@@ -267,8 +267,8 @@ struct LimitCoordinator: Sendable {
         return isChanged
     }
 
-    /// Whether to move to the target shares. Small differences are ignored, unless a node has no share or capacity is
-    /// unassigned.
+    /// Whether to change the grants to the target shares. Small differences are ignored, unless a node has no share or part of the
+    /// limit is unassigned.
     private func shouldRebalance(
         _ entry: Allocation, _ targets: [Int], _ holdings: [Holding], _ wants: [LimitWant?], at now: Instant
     ) -> Bool {
@@ -313,8 +313,7 @@ struct LimitCoordinator: Sendable {
                 max(counted[$0]?.use ?? 0, members[$0].isSilent ? holdings[$0].ceiling : 0)
             }
             var left = max(0, entry.total - elsewhere - used.reduce(0, +))
-            // First cover each node's largest waiting transaction in full, because part of that amount would be
-            // useless.
+            // First grant each node enough for its largest waiting transaction, or nothing: a smaller amount would be useless.
             for index in responsive {
                 let need = counted[index]?.need ?? 0
                 let extra = need <= left ? need : 0
@@ -351,8 +350,8 @@ struct LimitCoordinator: Sendable {
         return Apportionment.connections(total, wants: sizes, order: order)
     }
 
-    /// How long a node keeps a connection that others are waiting for, chosen so that no node waits 5 s. Passing it on is assumed
-    /// to take half a second.
+    /// How long a node keeps a connection slot that other nodes are waiting for, chosen so that no node waits 5 s. Handing the slot
+    /// over is assumed to take half a second.
     static func turn(of total: Int, among wanting: Int) -> Duration {
         guard total > 0, wanting > total else { return .seconds(2) }
         let rounds = (wanting + total - 1) / total

@@ -30,15 +30,15 @@ struct Limiter: Sendable {
 
     /// True if throttling (`Pace`) created this limiter, not the configuration.
     var isPace = false
-    /// True if a daily limit applies to any 24 hours instead of a UTC day. Then `carried` counts against it as well as today's use.
+    /// True if a daily limit applies to a sliding 24 hours instead of a UTC day. Both `carried` and today's use then count.
     var isRolling = false
 
     private(set) var bucket: TokenBucket
     private(set) var usage = Usage()
     var count = DayCount()
-    /// Yesterday's final count of a rolling limit, until it is written.
+    /// For a rolling limit, this node's exact count for yesterday, until it is written to the cluster record.
     var finalCount: (day: Int, record: CountRecord)?
-    /// For a rolling limit, what all nodes used yesterday from the start of the current hour on.
+    /// For a rolling limit, the cluster's use yesterday that still falls within the last 24 hours, rounded up to whole hours.
     var carried = 0
     /// The sum of the other nodes' recorded counts for today, plus `carried`.
     var elsewhere = 0
@@ -75,7 +75,7 @@ struct Limiter: Sendable {
     /// The part of `total` that the nodes can divide now.
     var available: Int { max(0, total - carried) }
 
-    /// The most that a node reserves of a daily limit at once, apart from one large transaction.
+    /// The largest part of a daily limit that a node reserves in advance. Only a single larger transaction can exceed it.
     var largestReservation: Int { max(10, total / 20) }
 
     func amount(_ recipients: Int) -> Int { counted == .messages ? 1 : max(1, recipients) }
@@ -147,9 +147,9 @@ struct Limiter: Sendable {
         usage.remove(amount)
     }
 
-    /// The weight by which the coordinator divides a rate. A backlog counts as at most one second of the rate, so that it cannot
-    /// starve other nodes. The factor of 10 makes current demand outweigh the average use, which the coordinator adds and which
-    /// stays high for seconds after the mail has gone.
+    /// This node's demand for a rate limit, which the coordinator uses as its weight. A backlog counts as at most one second of the
+    /// rate, so that it cannot starve other nodes. The coordinator adds the average use, which stays high for seconds after the
+    /// mail has been sent, so the factor of 10 makes current demand outweigh that average.
     func rateDemand(due: Int, at now: Instant) -> Int {
         let secondsWorth = max(2, Int(limit / period.inSeconds))
         return 10 * min(due + usage.lastSecond(at: now), secondsWorth)

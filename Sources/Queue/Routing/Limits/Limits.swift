@@ -17,7 +17,7 @@ package struct Limits: Sendable {
         case wait(until: Instant)
     }
 
-    /// The retry interval while this node's share is used up or missing, because any gossip may bring a new grant.
+    /// How soon to retry while this node's share is used up or missing. It is short, because any heartbeat may bring a new grant.
     static let retryInterval = Duration.milliseconds(250)
     /// Provider numbers from this value on count as `other`.
     static let maximumProviders = 512
@@ -58,7 +58,7 @@ package struct Limits: Sendable {
     var limiters: [Limiter] = []
     private(set) var limiterOfKey: [String: Int] = [:]
     var openAt: [Int]
-    /// Per upstream, the mail that was waiting at the last `publish`. `dueNext` accumulates the count for the next one.
+    /// Per upstream, the amount of mail that was waiting at the last `publish`. `dueNext` accumulates it for the next `publish`.
     var dueAt: [Int]
     var dueNext: [Int]
     var paces: [PaceKey: Pace] = [:]
@@ -66,7 +66,7 @@ package struct Limits: Sendable {
     // State of the exchange with other nodes (`LimitsExchange.swift`).
     var alive: [String]
     var known = 1
-    /// The fewest nodes that can deliver without the others, because they hold a majority of a journal's replicas.
+    /// The smallest group of nodes that can keep delivering when cut off from the rest: a majority of a journal's replicas.
     package var quorum = Int.max
     var shareMode = ShareMode.alone
     var peers: [String: LimitsPeer] = [:]
@@ -76,7 +76,7 @@ package struct Limits: Sendable {
     var vacantSince: Instant?
     var awaitingUntil: Instant?
     var counter: UInt64 = 0
-    /// The next time at which shares can change without an event.
+    /// The next time at which the passing of time alone can change the shares, for example because the grants expire.
     var reviewAt = Instant.distantFuture
     /// The last published value of each gossip record, by key.
     var published: [String: [UInt8]] = [:]
@@ -93,7 +93,7 @@ package struct Limits: Sendable {
     /// - Parameters:
     ///   - me: This node's name, in the form in which `absorb` receives its peers' names.
     ///   - start: Orders the cluster's processes, approximately, by start time. The oldest becomes the coordinator.
-    ///   - providers: Provider numbers by name, including all in `perProvider`. Others are identified by number.
+    ///   - providers: Provider numbers by name, including all those in `perProvider`. An unlisted provider is named `#NUMBER`.
     package init(upstreams: [Upstream], me: String, start: UInt64 = 0, providers: [String: ProviderID] = [:]) {
         self.me = me
         self.start = start
@@ -139,7 +139,7 @@ package struct Limits: Sendable {
     private mutating func limiter(_ owner: String, _ rate: Rate) -> Int {
         let isDay = rate.period >= .days(1)
         let unit = isDay ? "d" : rate.period >= .hours(1) ? "h" : rate.period >= .minutes(1) ? "m" : "s"
-        // `/d` and `/24h` have the same key, so counts survive a change between them, and nodes with either cooperate.
+        // `/d` and `/24h` share a key, so the counts survive a change between them, and nodes that differ in this share one limit.
         let index = limiter(
             "\(owner) \(rate.counted == .messages ? "messages" : "recipients")-\(unit)", isDay ? .day : .rate,
             rate.counted, period: rate.period, limit: rate.count)
@@ -231,8 +231,7 @@ package struct Limits: Sendable {
 
     /// Reserves capacity for one transaction from every limit that applies, or from none if one of them is exhausted.
     ///
-    /// - Parameter isPaced: Whether to wait for throttling after rate-limit replies, which other senders' mail may have
-    ///   caused.
+    /// - Parameter isPaced: Whether to honour throttling after rate-limit replies. Other senders' mail may have caused those.
     package mutating func reserve(
         upstream: Int, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
     ) -> Taken {
@@ -274,7 +273,7 @@ package struct Limits: Sendable {
         until = max(until ?? wait, wait)
     }
 
-    /// Returns the reservation of a transaction that never reached MAIL.
+    /// Undoes `reserve` for a transaction that never reached MAIL.
     package mutating func giveBack(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
         let scope = scopeOf[upstream]
         let pair = pair(upstream, provider, at: now)
@@ -300,8 +299,8 @@ package struct Limits: Sendable {
         let scope = scopes[scopeOf[upstream]]
         let share = limiters[scope.connections].share
         guard scope.members.count > 1 else { return min(share, maximumConnections[upstream]) }
-        // The upstreams of an account share its connections. Each one with waiting mail gets one, in rotation if there
-        // are too few.
+        // The upstreams of an account share its connections. Each upstream with waiting mail gets at least one connection. If there
+        // are too few connections for that, the upstreams take turns.
         let wanting = scope.members.filter { $0 == upstream || dueAt[$0] > 0 || openAt[$0] > 0 }
         let others = wanting.filter { $0 != upstream }
         if wanting.count <= share {

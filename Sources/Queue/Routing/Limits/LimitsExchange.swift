@@ -2,9 +2,9 @@ package import Primitives
 
 /// The gossip protocol for limits, and the election of the coordinator.
 ///
-/// Every node publishes its demand and the grants that it follows. The coordinator is the live node that claims the
-/// role with the highest term. If there is none, the longest-running process takes the next term, and starts from the
-/// shares that the nodes report. Only a node that sees a majority can be the coordinator.
+/// Every node publishes its demand, and which version of the grants it uses. The coordinator is the live node that claims the role
+/// with the highest term (election number). If there is no coordinator, the longest-running process takes the next term, and starts
+/// from the shares that the nodes report. Only a node that sees a majority can be the coordinator.
 extension Limits {
     /// The gossip records `limits/…` that have changed since the last call.
     package mutating func publish(at now: Now) -> [(key: String, value: [UInt8])] {

@@ -19,7 +19,7 @@ struct LimitWant: Hashable, Sendable {
     var isActive: Bool { due > 0 || (kind != .day && use > 0) }
 }
 
-/// The gossip record `limits/demand`: a node's demand for each limit, and the grants that it follows.
+/// The gossip record `limits/demand`: a node's demand for each limit, and which version of whose grants the node uses.
 struct LimitsDemand: Hashable, Sendable {
     static let key = "limits/demand"
     static let maximumWants = 256
@@ -82,7 +82,7 @@ struct LimitsGrants: Hashable, Sendable {
     static let key = "limits/grants"
     static let maximumLimits = 256
     static let maximumNodes = 64
-    /// A gossip value must fit into one gossip response.
+    /// The size limit of the encoded record, which must fit into one gossip response.
     static let maximumBytes = 24 << 10
 
     struct Entry: Hashable, Sendable {
@@ -185,8 +185,8 @@ struct LimitsPace: Hashable, Sendable {
 
 enum LimitsFormat {
     static let version: UInt8 = 1
-    /// No real cluster changes its coordinator this often. Rejecting higher terms keeps a corrupt record from
-    /// exhausting them.
+    /// The highest valid term. No real cluster changes its coordinator this often, and rejecting higher terms keeps a corrupt
+    /// record from using up all term numbers.
     static let highestTerm: UInt64 = 1 << 40
     /// The cap on decoded numbers, which keeps their sums far from overflow.
     static let highestNumber = 1_000_000_000_000

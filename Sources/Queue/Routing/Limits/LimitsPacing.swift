@@ -40,8 +40,8 @@ struct Pace: Sendable {
 
 extension Limits {
     private static let maximumPaces = 512
-    /// The shortest time between two reductions, so that simultaneous refusals count once. It also lets gossip catch
-    /// up.
+    /// The shortest time between two reductions, so that simultaneous rate-limit replies count once, and the last reduction has
+    /// time to reach the other nodes.
     private static let reductionInterval = Duration.milliseconds(1500)
 
     /// Halves the cluster's rate after a rate-limit reply. A nil provider throttles all of the upstream's mail.

@@ -38,7 +38,7 @@ extension Limits {
                 return limiters[index].count.day != nil && needed + limiters[index].elsewhere > total
                     && needed > limiters[index].share
             }
-            // `elsewhere` includes other nodes' reservations. Allow also for those that may still be in transit (`isRacing`).
+            // `elsewhere` includes the other nodes' known reservations. Also allow for reservations still in transit (`isRacing`).
             let unseen = limiters[index].count.isRacing ? (alive.count - 1) * limiters[index].largestReservation : 0
             return needed + limiters[index].elsewhere + unseen > usable
         }
@@ -71,6 +71,6 @@ extension Router {
 }
 
 extension Price {
-    /// The number of messages or recipients whose cost reaches this amount. The tolerance absorbs binary rounding.
+    /// How many messages or recipients it takes to spend `amount`, rounded up. Subtracting 1e-6 absorbs floating-point error.
     fileprivate func count(for amount: Double) -> Double { max(0, (amount / each - 1e-6).rounded(.up)) }
 }

@@ -37,7 +37,7 @@ extension Limits {
             limiters[scope.connections].open = scope.members.reduce(0) { $0 + openAt[$1] }
         }
         planWarmups(at: now)
-        // Keep the cached equal shares: dividing what is left again would add to the share that this node has already used.
+        // Keep the cached equal shares. Dividing the remaining quota again would give this node more than its equal share.
         for (same, equalShare) in before.dailyEqualShares {
             guard let index = limiterOfKey[before.limiters[same].key],
                 limiters[index].total == before.limiters[same].total

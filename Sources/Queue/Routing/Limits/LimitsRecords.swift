@@ -7,8 +7,8 @@ package import Primitives
 ///
 /// A rolling limit is counted per UTC day too. Yesterday's use within the last 24 hours is subtracted from today's allowance.
 extension Limits {
-    /// The most limits, and the most nodes per limit, whose recorded counts are kept. Beyond these bounds, only the nodes' shares
-    /// enforce a limit.
+    /// Recorded counts are kept for at most `maximumCounters` limits, and `maximumWriters` nodes per limit. Further records are
+    /// ignored, and only the nodes' shares then enforce the limit.
     private static let maximumCounters = 4096
     private static let maximumWriters = 256
 
@@ -29,8 +29,7 @@ extension Limits {
             let part = max(1, limiter.total / 200 / max(1, known))
             let waiting = max(limiter.lastDue, limiter.need)
             let soon = max(Int(min(rate * 10, 1e9)), waiting)
-            // Reserve little enough ahead that a crash wastes at most a twentieth of the limit, or one large
-            // transaction.
+            // Reserve little in advance, so that a crash wastes at most a twentieth of the limit, or one large transaction.
             let ahead = max(part, min(soon, limiter.largestReservation), limiter.need)
             let value = limiters[index].count.toWrite(
                 ahead: ahead, allotment: max(limiter.share, limiter.count.used), need: limiter.need,
@@ -87,7 +86,7 @@ extension Limits {
         limiters[index].elsewhere = days[clock.day, default: [:]].reduce(limiters[index].carried) {
             $1.key == me ? $0 : $0 + $1.value.value
         }
-        // Adjust a cached equal share by only 1/`known` of the change, because unreachable nodes may be using their own shares.
+        // Give this node only its equal part of the change in `available`, because unreachable nodes may be using their parts.
         let change = limiters[index].available / known - before / known
         dailyEqualShares[index] = dailyEqualShares[index].map { max(0, $0 + change) }
     }
@@ -146,7 +145,7 @@ extension Limits {
         let key = limiters[index].key
         let count = limiters[index].count
         if limiters[index].isRolling, count.day == day - 1, count.used > 0 || count.writtenAt != nil {
-            // Replace yesterday's reservation by the exact count, or its unused part would reduce the limit for all of today.
+            // Replace yesterday's reservation by the exact count, or the unused reservation would count against today's limit.
             limiters[index].finalCount = (day - 1, CountRecord(value: count.used, hours: count.hours))
         }
         limiters[index].count.begin(day: day)

@@ -46,8 +46,8 @@ extension Limits {
     static let validity = Duration.milliseconds(1500)
     /// A coordinator without an update for this long is presumed dead.
     static let coordinatorSilence = Duration.seconds(1)
-    /// How long a node that has just started listens for a coordinator. The wait costs nothing: as the youngest node, it is the
-    /// last candidate anyway.
+    /// How long a node that has just started listens for an existing coordinator before it stands for election. This delays
+    /// nothing, because the youngest node is the last candidate anyway.
     static let firstWait = Duration.milliseconds(500)
     /// A node that is silent for this long gets no more grants. After `release`, its shares are reassigned.
     static let silence = Duration.milliseconds(800)
@@ -83,8 +83,8 @@ extension Limits {
         review(at: now)
     }
 
-    /// The next time at which shares can change without an event. Never in the past: the next mutating call does
-    /// overdue work.
+    /// The next time at which the passing of time alone can change the shares. It is never in the past, because the next mutating
+    /// call performs an overdue `review` anyway.
     package func nextDeadline(at now: Instant) -> Instant? {
         if reviewAt == .distantFuture { return nil }
         return reviewAt > now ? reviewAt : now + Limits.retryInterval
@@ -136,7 +136,7 @@ extension Limits {
         }
     }
 
-    /// The value that this node's own count may reach today.
+    /// This node's share of a daily limit: the value that its own count may reach today.
     private mutating func dayShare(_ index: Int) -> Int {
         let limiter = limiters[index]
         guard let day = limiter.count.day else { return 0 }
@@ -150,8 +150,7 @@ extension Limits {
             }
         case .equalShare: break
         }
-        // The equal share is computed once and cached. Recomputed from what is left, it would grow with the node's own
-        // use.
+        // Cache the equal share. If it were recomputed from the remaining quota, it would grow with this node's own use.
         if let equalShare = dailyEqualShares[index], equalShare <= limiter.total { return equalShare }
         let left = max(0, limiter.total - limiter.elsewhere - limiter.count.used)
         let equalShare = limiter.count.used + left / max(1, known)

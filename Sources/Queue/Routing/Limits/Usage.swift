@@ -49,16 +49,16 @@ struct Usage: Hashable, Sendable {
     }
 }
 
-/// A token bucket. A request larger than the capacity leaves a debt, which later requests wait for.
+/// A token bucket. A request larger than the capacity makes the token count negative, and later requests wait until it recovers.
 ///
-/// Tokens that accumulate while idle allow a burst, so they count as an advance that slows the refill over the following window. No
-/// window therefore exceeds the rate, and a busy bucket delivers the full rate.
+/// A bucket that is full after an idle period allows a burst. Such a burst is treated as an advance, which is repaid by a slower
+/// refill during the next `window` seconds. No window therefore exceeds the rate, and a busy bucket delivers the full rate.
 struct TokenBucket: Hashable, Sendable {
     private(set) var rate = 0.0
     private(set) var capacity = 1.0
     /// The bucket starts with one token, because a previous process may have used the rest.
     private(set) var tokens = 1.0
-    /// The advance still to be repaid, at one bucketful per window.
+    /// The tokens of the advance that are still to be repaid. At most `capacity` tokens are repaid per `window`.
     private var advanced = 1.0
     private let window: Double
     /// The time of the last refill; nil before the first use.

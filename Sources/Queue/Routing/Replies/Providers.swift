@@ -15,7 +15,7 @@ package struct ProviderID: Hashable, Comparable, Sendable {
 /// The names and numbers of mailbox providers, and the recipient domains that they host. A domain is either listed in
 /// providers.tsv or learned from its MX host.
 package struct Providers: Sendable {
-    /// The limit includes `other`.
+    /// The limit on the number of providers, including `other`.
     package static let maximumProviders = 512
     /// The limit on domains learned from MX hosts. Beyond it, a domain that was not looked up recently is evicted.
     package static let maximumLearntDomains = 100_000
@@ -29,7 +29,7 @@ package struct Providers: Sendable {
     private struct Learnt {
         var domain: String
         var id: ProviderID
-        /// The reference bit of the clock algorithm: looked up since the hand last passed.
+        /// The reference bit of the CLOCK eviction algorithm: whether the domain was looked up since `hand` last passed this entry.
         var isInUse: Bool
     }
 

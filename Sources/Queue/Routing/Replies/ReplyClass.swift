@@ -40,7 +40,7 @@ package enum Against: String, CaseIterable, Hashable, Sendable {
     case sender
     /// The upstream's reputation or network.
     case upstream
-    /// Baton's login at the upstream, or its permission to relay.
+    /// Baton's login at the upstream, or Baton's permission to relay through it.
     case access
     case pace
     /// The SMTP protocol or TLS.
@@ -88,7 +88,7 @@ package struct Classification: Hashable, Sendable {
     package var isCertain = false
 
     /// Whether the reply is consistent with a nonexistent address. False if the upstream, sender or message was blocked, the
-    /// mailbox is full, or the recipient blocks the mail, even if a provider reports that as a hard bounce.
+    /// mailbox is full, or the recipient blocks the mail. Some providers wrongly report those cases as hard bounces.
     package var allowsHardBounce: Bool {
         replyClass == .badRecipient || replyClass == .badDomain || against == .nothing
     }

@@ -16,8 +16,8 @@ package struct ReplyClassifier: Sendable {
     private var lists: ReplyLists
     private(set) var evidence: ReplyEvidence
     private var rules: [ReplyRule]
-    /// For each symbol, the rules to try when it occurs in a reply. A rule is listed under the symbols of its rarest
-    /// element.
+    /// For each symbol, the rules to try when that symbol occurs in a reply. A rule is listed only under the symbols of its rarest
+    /// pattern element, which is the one that the fewest rules use.
     private var rulesOfSymbol: [[UInt16]]
     private var rulesWithoutPattern: [UInt16]
 

@@ -45,8 +45,8 @@ struct ReplyEvidence: Sendable {
         return result / result.sum()
     }
 
-    /// How much more probable than the rule's class another class must be to override it. Rules proved right more often
-    /// than word weights alone.
+    /// To override a rule, another class must be more probable than the rule's class by this margin, because the rules proved right
+    /// more often than the word weights alone.
     private static let margin: Float = 0.4
 
     /// Returns a classification that overrides the rule's `answer`, if the words clearly favour another class.

@@ -8,8 +8,8 @@ struct ReplyVocabulary: Sendable {
 
     private(set) var count = 1
     private(set) var names: [String: Symbol] = [:]
-    // A byte trie. `edges` is a hash table from (node, byte) to the child node. Each node holds the symbols of the
-    // whole word and of the prefix that end there.
+    // A byte trie. `edges` is a hash table from (node, byte) to the child node. Each node holds up to two symbols: one for the
+    // whole word that ends at the node, and one for the prefix pattern (`block*`) that ends there.
     private var edges: [UInt64] = Array(repeating: 0, count: 1024)
     private var edgeCount = 0
     private var nodes: [(whole: Symbol?, beginning: Symbol?)] = [(nil, nil)]

@@ -1,16 +1,16 @@
 internal import Primitives
 
-/// The block state of one upstream at one mailbox provider, which gossip keeps the same on all nodes.
+/// Whether a mailbox provider blocks an upstream. Gossip keeps this state the same on all nodes.
 ///
 /// - `open` becomes `blocked` when most recent results are refusals. The cluster then sends only one probe a minute.
 /// - `blocked` becomes `returning` after two consecutive good probes. The upstream gets a tenth of its share, and
 ///   another tenth for every 20 good results.
 /// - `returning` becomes `open` at the full share.
 ///
-/// Each transition increments the term. The higher term wins, and within a term the more cautious state, so the nodes
-/// converge. Each node counts the results of the current term, and the sum over all nodes decides the next transition.
-/// Entering `returning` resets the reputation counts (`restart`), so that refusals during the block do not hold the
-/// share down.
+/// Each transition increments the *term*, a version number. When states differ, the higher term wins, and within a term the more
+/// cautious state wins, so the nodes converge. Each node counts the results of the current term, and the sum over all nodes decides
+/// the next transition. Entering `returning` resets the reputation counts (`restart`), so that refusals during the block do not
+/// keep the share low.
 struct Block: Hashable, Sendable {
     enum Phase: UInt8, Hashable, Sendable { case open, returning, blocked }
 
@@ -35,12 +35,12 @@ struct Block: Hashable, Sendable {
         var refusedLater = 0
     }
 
-    /// Enough for one transition a second for 34 years. A record with a higher term is malformed.
+    /// The highest valid term. It allows one transition a second for 34 years, so a record with a higher term is malformed.
     static let maximumTerm: UInt32 = 1 << 30
     static let levels: UInt8 = 10
 
     var phase = Phase.open
-    /// While returning, the tenths of its share that the upstream gets: 1 to 9.
+    /// In the `returning` phase, how many tenths of its normal share the upstream gets: 1 to 9.
     var level: UInt8 = 0
     var term: UInt32 = 0
     /// The term in which the reputation counts were last reset.
@@ -51,7 +51,7 @@ struct Block: Hashable, Sendable {
     var step = Step()
     /// The time of the last known probe by any node.
     var lastProbe: Instant?
-    /// While returning: when this node may send the next message for which no other upstream is available.
+    /// In the `returning` phase, when this node may next send a message that no other upstream can take (`waitWithoutOthers`).
     var nextWithoutOthers: Instant?
     /// The number of probes in the current term.
     var probes: UInt32 = 0

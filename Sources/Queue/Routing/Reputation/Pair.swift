@@ -22,12 +22,12 @@ struct Pair: Sendable {
     var ownAt: Instant
     var recent = Tally()
     var recentAt: Instant
-    /// The long-term counts of this node and of the peers that agree on `block.restart`.
+    /// The long-term counts, summed over this node and the peers whose counts were last reset in the same term (`block.restart`).
     var total = Tally()
     var totalAt: Instant
     /// The fraction of refusals among this node's last 16 or so results, as a moving average.
     var refusalRate = 0.0
-    /// The refusals that were reported to this node since it last saw a delivery confirmed.
+    /// The number of refusals that feedback has reported to this node since it last confirmed a delivery.
     var reportedInRow = 0
     var lastReply = ""
     var peers: [PeerTally] = []
@@ -138,7 +138,7 @@ struct Pair: Sendable {
         return !hasState && slow < Pair.negligible && recentOfAll(at: now).sum < Pair.negligible
     }
 
-    /// How long an ended block's term is kept, so that late gossip about that block cannot revive it.
+    /// How long a pair is kept after its block has ended, so that its term outranks late gossip that would revive the block.
     static let stateKept = Duration.hours(6)
     static let negligible = 0.05
 }

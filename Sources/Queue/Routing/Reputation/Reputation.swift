@@ -11,8 +11,8 @@ package import Primitives
 /// its own clock, and routes by the sum. A dead node's counts therefore fade, and a restarted node learns from its
 /// peers.
 ///
-/// Some upstreams reply 250 to everything and report the real outcome later, as feedback. Once an upstream has sent any
-/// feedback, its 250 counts as a fifth of a good result, and as nothing if the feedback also reports deliveries.
+/// Some upstreams reply 250 to everything and report the real outcome later, as feedback. Once an upstream has sent any feedback, a
+/// 250 from it counts as a fifth of a good result. If its feedback also reports deliveries, a 250 does not count at all.
 package struct Reputation: Sendable {
     package enum Evidence: Hashable, Sendable {
         case good

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// The transitions of a block: how it begins, is probed, and ends in steps.
+/// The state transitions of a `Block`: blocking an upstream, probing it, and restoring its share in steps.
 extension Reputation {
     /// The fewest recent refusals that cause a block. They must also clearly outnumber the recent good results.
     private static let refusalsToBlock = 5.0
@@ -8,7 +8,7 @@ extension Reputation {
     /// A refusal rate above this in one node's last 16 or so results causes a block, even if most results of the last minute were
     /// good.
     private static let refusalRateToBlock = 0.85
-    /// A success this soon after a block began was already in flight, and does not count as a good probe.
+    /// A success this soon after a block began does not count as a good probe, because its mail was sent before the block.
     private static let inFlightGrace = Duration.seconds(10)
     private static let goodProbesToReturn = 2.0
     /// The interval until the next probe after a good one.
@@ -16,7 +16,7 @@ extension Reputation {
     /// The time between two nodes' turns to probe: long enough for gossip to report that the first node has probed.
     private static let turnGap = Duration.seconds(3)
     private static let maximumTurns = 15
-    /// A returning pair with little mail regains another tenth after this time, given two good results and few refusals.
+    /// With little mail, an upstream regains a tenth of its share after this time, given two good results and few refusals.
     private static let quietStep = Duration.seconds(30)
     private static let quietStepResults = 2
 
@@ -27,7 +27,7 @@ extension Reputation {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .blocked,
             earliestProbe(slot) <= now, nextProbe(slot, at: now) <= now
         else { return false }
-        // Some upstreams never confirm deliveries. There, the last probe counts as a success if no failure was reported.
+        // If the upstream's feedback reports only failures, count the last probe as a success, since no failure was reported.
         if pairs[slot].block.probes > 0, acceptedWorth[upstream] < 1, !confirms(upstream, at: now) {
             pairs[slot].block.step.good += 1
             pairs[slot].block.step.goodResults += 1
@@ -46,8 +46,8 @@ extension Reputation {
         return (block.lastProbe ?? block.since) + (isPromising ? Reputation.quickProbe : settings.probeInterval)
     }
 
-    /// When this node may probe. All nodes derive the same pseudo-random order for each probe, and a node that has no
-    /// mail for the provider leaves its turn to the next.
+    /// When this node may probe. For each probe, all nodes derive the same pseudo-random order of turns. If a node has no mail for
+    /// the provider, the next node in that order probes instead.
     func nextProbe(_ slot: Int, at now: Instant) -> Instant {
         let block = pairs[slot].block
         let salt = UInt64(block.term) << 32 ^ UInt64(block.probes) << 16 ^ UInt64(pairs[slot].provider.number)
@@ -72,10 +72,10 @@ extension Reputation {
         slot(upstream, provider).map { pairs[$0].block.phase == .returning } ?? false
     }
 
-    /// Paces mail to a returning upstream when no other is available, because a tenth of the weight would then still
-    /// mean the whole backlog. This node sends 2 messages a second at first, and doubles the rate with each step.
+    /// Rate-limits mail to a returning upstream while no other upstream is available. A reduced weight has no effect then, so the
+    /// upstream would get the whole backlog. This node sends 2 messages a second at first, and doubles the rate with each step.
     ///
-    /// - Returns: Nil if a message may be sent now, which counts it; otherwise the time at which to ask again.
+    /// - Returns: Nil if a message may be sent now, in which case it is counted. Otherwise the time at which to ask again.
     mutating func waitWithoutOthers(upstream: Int, provider: ProviderID, at now: Instant) -> Instant? {
         guard let slot = slot(upstream, provider), pairs[slot].block.phase == .returning else { return nil }
         if let next = pairs[slot].block.nextWithoutOthers, next > now { return next }
@@ -147,8 +147,8 @@ extension Reputation {
             || pair.refusalRate > Reputation.refusalRateToBlock || hasImprobableRun(pair, at: now)
     }
 
-    /// Whether this many consecutive reported refusals have a probability below one in a million at the long-term refusal rate.
-    /// Reports arrive late, and deferred mail stays at the upstream, so waiting for the averages would delay much more mail.
+    /// Whether the current run of reported refusals has a probability below one in a million at the long-term refusal rate. Reports
+    /// arrive late, and deferred mail stays at the upstream, so blocking only by the averages would delay much more mail.
     private func hasImprobableRun(_ pair: Pair, at now: Instant) -> Bool {
         guard pair.provider != .other, confirms(pair.upstream, at: now),
             Double(pair.reportedInRow) >= Reputation.refusalsToBlock

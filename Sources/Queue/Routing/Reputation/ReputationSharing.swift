@@ -167,7 +167,7 @@ extension Reputation {
         return nodes.count - 1
     }
 
-    /// Removes the counts of a node that has left the cluster permanently. Those of a node that merely died just decay.
+    /// Removes the counts of a node that has left the cluster permanently. A node that is only down keeps its counts, which decay.
     package mutating func forget(node: String) {
         guard let number = nodes.firstIndex(where: { $0.name == node }), !node.isEmpty else { return }
         for slots in nodes[number].publishedSlots {

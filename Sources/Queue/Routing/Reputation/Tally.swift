@@ -42,9 +42,9 @@ struct Tally: Hashable, Sendable {
 
 /// The decay of the short-term counts, which detect a block long before the long-term score reacts.
 ///
-/// The counts halve every 25 s, so a busy (upstream, provider) pair is judged by its last minute. Below `floor` they
-/// decay slowly, so a quiet pair retains about ten results to be judged by. The floor is divided among the nodes that
-/// have results.
+/// The counts halve every 25 s, so a busy (upstream, provider) pair is judged by its last minute. Below `floor` the counts decay
+/// slowly, so that a pair with little mail is still judged by about ten results. Each node that has results for the pair uses an
+/// equal part of `floor`.
 enum Recent {
     static let perNanosecond = 1 / 25e9
     /// The decay rate below the floor: a half-life of ten minutes.

@@ -4,7 +4,7 @@ package import Primitives
 package struct ReputationSettings: Hashable, Sendable {
     /// The time after which a result has half its weight.
     package var halfLife = Duration.hours(1)
-    /// An upstream's weight is multiplied by the posterior mean to this power.
+    /// An upstream's weight is multiplied by its estimated success rate (`Reputation.posterior`) raised to this power.
     package var exponent = 2.0
     /// The prior, as a number of assumed good results. It keeps a few refusals from having much effect.
     package var priorGood = 20.0

@@ -24,8 +24,8 @@ package enum Barrier: CaseIterable, Sendable {
 
 /// Per-node reachability faults, and invariant 11: if any live node can deliver a message, it is delivered.
 extension Simulation {
-    /// How long deliverable mail may make no progress. After random faults, a new owner may wait ten minutes for the former owner's
-    /// open attempt, and with direct delivery a peer may wait as long for its turn.
+    /// How long deliverable mail may make no progress. After random faults, a journal's new owner may wait ten minutes for the
+    /// result of the former owner's open attempt. With direct delivery, a peer may wait equally long for its turn to try the mail.
     private var deliveryTimeout: Duration { plan.faults.isEmpty ? .minutes(1) : .minutes(30) }
 
     /// Puts a barrier between a node and an upstream; nil removes it.
@@ -46,8 +46,8 @@ extension Simulation {
             for node in machines.indices {
                 let isAffected = random.chance(share)
                 for upstream in upstreams {
-                    // With direct delivery, a rejection at RCPT is final. So is a blocklist rejection if no peer takes
-                    // over within a minute, which other faults can prevent.
+                    // Omit barriers that could bounce mail. With direct delivery, a rejection at RCPT is final. A blocklist
+                    // rejection is final too, unless a peer takes the mail over within a minute, which other faults can prevent.
                     let kinds = Barrier.allCases.filter {
                         $0 != .blocklisted && ($0 != .blockedAtRecipient || upstream.settings.kind == .smtp)
                     }
@@ -92,11 +92,11 @@ extension Simulation {
 
     // MARK: Invariants
 
-    /// With every other fault healed, the barriers stay until all mail that some node can deliver is finished.
+    /// Runs with all faults healed except the barriers, until all mail that some node can deliver is finished. Then removes them.
     func deliverDespiteBarriers() {
         guard upstreams.contains(where: { !$0.barriers.isEmpty }) else { return }
-        // Replace `blockedAtRecipient` with `refused`: it allows each node one try in two hours, which other faults may have used
-        // up. Scripted scenarios cover it instead.
+        // Replace `blockedAtRecipient` with `refused`. After a rejection at RCPT, each node gets only one try in two hours, which
+        // other faults may have used up. Scripted scenarios test `blockedAtRecipient` instead.
         for index in upstreams.indices {
             upstreams[index].barriers = upstreams[index].barriers.mapValues {
                 $0 == .blockedAtRecipient ? .refused : $0
@@ -130,7 +130,7 @@ extension Simulation {
             guard let message = oracle.messages[id], message.isPromised, message.isPending, !message.isDamaged else {
                 return false
             }
-            // For the null sender, consider only the first upstream, the only one that every plan routes such mail to.
+            // For the null sender, consider only the first upstream, because some plans route such mail to no other.
             return upstreams.prefix(message.reversePath == nil ? 1 : upstreams.count).contains { upstream in
                 !upstream.everLacked(message) && nodes.contains { upstream.barriers[$0] == nil }
                     && message.recipients.contains {
@@ -140,8 +140,8 @@ extension Simulation {
         }
     }
 
-    /// Checks that a node that hands over mail it cannot deliver leaves no attempt open, unless it sent that attempt's final dot
-    /// into a broken connection.
+    /// Checks that a node has no open delivery attempt when it hands over mail that it cannot deliver. An attempt whose final dot
+    /// was sent on a broken connection is exempt.
     func checkHandover(_ journal: JournalID, _ epoch: UInt64, _ machine: Machine) {
         guard strandedJournals.remove(JournalEpoch(journal, epoch)) != nil,
             machine.node?.status(at: machine.now(scheduler.now)).state == .serving

@@ -176,7 +176,7 @@ extension Simulation {
         machine.configuration.isFastFailover = aside.chance(0.8)
     }
 
-    /// A random subset of the upstreams with new weights. The first is always kept, because it accepts every sender.
+    /// A random subset of the upstreams with new weights. The first upstream is always kept, because it accepts the null sender.
     private func otherUpstreams() -> [Upstream] {
         // A separate generator keeps recorded seeds reproducible.
         var aside = SeededRandom(seed: plan.seed ^ UInt64(bitPattern: scheduler.now.nanoseconds))
@@ -215,8 +215,8 @@ extension Simulation {
             machine.syncDelay = .zero
             if machine.isPaused { resume(machine) }
             for disk in [machine.disk, machine.shelved].compactMap({ $0 }) { emptyDisk(machine, disk) }
-            // Turn off soft bounces, which retry nonexistent recipients for the message's whole lifetime: years, if the wall clock
-            // stepped back.
+            // Turn off soft bounces. They retry nonexistent recipients until the message expires, which can take years if the wall
+            // clock has stepped back.
             let (upstreams, routes) = (plan.configuration.upstreams, plan.configuration.routes)
             if machine.configuration.softBounce || machine.configuration.upstreams != upstreams {
                 machine.configuration.softBounce = false

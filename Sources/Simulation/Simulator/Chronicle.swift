@@ -33,7 +33,7 @@ final class Chronicle {
     private(set) var replicas: [ReplicaID]
     /// The replica set that the current owner uses, committed or not.
     private(set) var ownersSet: [ReplicaID]
-    /// Every replica set that a frame has named, by the frame's position.
+    /// The replica set in each `open` or `replicas` frame, by the frame's position.
     private(set) var named: [Place: [ReplicaID]] = [:]
     var written: [Place: Frame] = [:]
     var committed: [SimulatedDisk.Placed] = []
@@ -42,7 +42,7 @@ final class Chronicle {
     var committedEpoch: UInt64 = 0
     var isRetired = false
     /// `collected` is the offset up to which events are collected. `marked` holds the messages that generate events, and
-    /// `uncollected` their frames after that offset.
+    /// `uncollected` holds the frames of those messages that lie after `collected`.
     var collected: UInt64 = 0
     var marked: Set<MessageID> = []
     var uncollected: [(end: UInt64, id: MessageID)] = []
@@ -79,7 +79,7 @@ final class Chronicle {
         }
     }
 
-    /// Forgets the committed frames from `index` on, which the only copy has lost. They may include `retire`.
+    /// Forgets the committed frames from `index` on, because the journal's only copy has lost them. This can undo a `retire` frame.
     func lostCommitted(from index: Int) {
         committed.removeSubrange(index...)
         isRetired = committed.contains { frame in
@@ -87,7 +87,7 @@ final class Chronicle {
         }
     }
 
-    /// Whether the record accepts a large message with a `body` frame that is missing from the readable `places`.
+    /// Whether `record` is the accept of a large message, and one of its `body` frames is missing from the readable `places`.
     func lacksContent(_ record: Record, among places: [Place]) -> Bool {
         guard case .accept(let accept) = record, case .pieces(let stream, _) = accept.content else { return false }
         return written.contains { place, frame in
@@ -156,13 +156,13 @@ extension Simulation {
         fail("I8: \(machine.name) owns \(chronicle.id.short) at epoch \(epoch) without its retire frame")
     }
 
-    /// Whether the machine is not the journal's newest owner. If it has not noticed that, its appends never commit.
+    /// Whether the machine is not the journal's newest owner. A replaced owner may still append frames, but they never commit.
     func isStale(_ machine: Machine, _ id: JournalID) -> Bool {
         guard let newest = chronicles[id]?.newestEpoch else { return false }
         return machine.node?.owner(of: id).map { $0.epoch < newest } ?? true
     }
 
-    /// Checks invariant 1. The passing of time never starts a lease, so only the node that just acted can have begun a second one.
+    /// Checks invariant 1: one lease per journal. Time alone never starts a lease, so only the node that just acted needs checking.
     private func checkLeases(_ id: JournalID, _ machine: Machine) {
         guard machines.count > 1, holdsLease(machine, id) else { return }
         for other in machines where other !== machine && holdsLease(other, id) {
@@ -176,8 +176,8 @@ extension Simulation {
         return machine.borrow { $0.holdsLease(id, at: now) } == true
     }
 
-    /// Checks that a journal that is being buried (replaced by a tombstone) has a committed `retire` frame. The owner buries it in
-    /// the step that commits that frame, before `observe` can see the commit.
+    /// Checks that a journal has a committed `retire` frame when it is buried (replaced by a tombstone). The owner buries the
+    /// journal in the same step that commits the frame, so `observe` has not seen that commit yet.
     func committedRetirement(_ id: JournalID, _ machine: Machine) {
         guard let chronicle = chronicles[id], !chronicle.isRetired, !chronicle.committed.isEmpty else { return }
         guard let epoch = chronicle.newestEpoch, chronicle.owners[epoch] == machine.asOwner else {
@@ -267,7 +267,7 @@ extension Simulation {
         let count = min(file.frames.count, chronicle.committed.count)
         while agreed < count, file.frames[agreed] == chronicle.committed[agreed] { agreed += 1 }
         if agreed != file.agreed { disk.files[id]?.agreed = agreed }
-        // Until a peer has reported the revert, an earlier acknowledgement may still commit a frame that this copy lacks.
+        // A reverted copy cannot catch up before the revert is detected: its old acknowledgements may still commit frames it lacks.
         if disk.reverts > 0, !awaitsWitness, agreed == chronicle.committed.count { disk.revertedJournals.remove(id) }
         return disk.files[id]
     }
@@ -275,8 +275,8 @@ extension Simulation {
     /// Checks, before the disk truncates a copy, that no committed frame would be lost (invariant 3).
     func checkCut(_ id: JournalID, to end: UInt64, _ machine: Machine) {
         guard let file = agree(machine.disk, id), chronicles[id]?.isDamaged != true, file.agreed > 0 else { return }
-        // A removed replica deletes its copy (`protocol.md`, 'Healing'). The check of invariant 4 detects if it was
-        // still needed.
+        // A removed replica deletes its copy (`protocol.md`, 'Healing'). If that copy was still needed, the check of invariant 4
+        // fails.
         if end == 0, let chronicle = chronicles[id],
             !(chronicle.replicas + chronicle.ownersSet).contains(machine.replica)
         {
@@ -320,8 +320,8 @@ extension Simulation {
         dirty.removeAll(keepingCapacity: true)
     }
 
-    /// Invariant 4: the best copy of every group of replicas that could win a claim has all committed frames. To win, a
-    /// group needs a majority of the replica set that its best copy names.
+    /// Invariant 4: in every group of replicas that could win a claim to the journal, the most up-to-date copy has all committed
+    /// frames. To win, a group needs a majority of the replica set that is recorded in that copy.
     private func checkQuorums(_ id: JournalID) {
         guard let chronicle = chronicles[id], !chronicle.isRetired, !chronicle.isDamaged, !chronicle.isSetAside,
             !chronicle.committed.isEmpty
@@ -338,10 +338,10 @@ extension Simulation {
             else { continue }
             let voters = members.filter { named.contains(present[$0]) }
             let whole = voters.count { disks[present[$0]]?.isWhole(id) == true }
-            // Without a majority of undamaged copies, a claim needs grants from all present nodes, since any of them may have been
-            // added to the replica set.
+            // Without a majority of undamaged copies, a claim needs grants from all nodes whose disks are still installed
+            // (`others`), because any of them may have been added to the replica set.
             let isAll = voters.count == named.count && (named.count == 1 || others.isSubset(of: members))
-            // With grants from all present nodes, an undamaged half of the set also wins if the other half's disks were replaced.
+            // With grants from all of `others`, an undamaged half of the set also wins if the other half's disks were replaced.
             let lost = named.count { replica in
                 machines.contains { $0.replica.node == replica.node && $0.replica != replica }
             }

@@ -18,7 +18,7 @@ final class ClientMessage {
     var isNamed = false
     /// Whether the message has an idempotency key, by which nodes always recognise a repeat.
     var hasKey = false
-    /// Whether it sometimes arrives in pieces, like a large message.
+    /// Whether the message may be streamed in pieces, like a large message, even if it is small.
     var mayStream = true
     /// The message id that each submission was given.
     var ids: [MessageID] = []

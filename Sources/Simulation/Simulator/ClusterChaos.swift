@@ -60,7 +60,7 @@ extension Simulation {
         rollNext(Array(machines[first...]) + Array(machines[..<first]))
     }
 
-    /// Drains and restarts the machines in turn, each when all are up again.
+    /// Drains and restarts the machines one at a time, each only after all machines are up again.
     private func rollNext(_ rest: [Machine]) {
         guard let machine = rest.first, !isHealed else { return }
         guard machines.allSatisfy(\.isLive) else {
@@ -173,8 +173,8 @@ extension Simulation {
         }
     }
 
-    /// Whether a crash may tear the end of this copy, which then counts as damaged until it has caught up. That is safe while all
-    /// copies exist, because a claim that every replica grants succeeds even if some copies are damaged.
+    /// Whether a crash may leave a torn write at the end of this copy, which then counts as damaged until it has caught up. Tearing
+    /// is safe while all copies exist, because a claim that every replica grants succeeds even if some copies are damaged.
     func mayTear(_ id: JournalID, of machine: Machine) -> Bool {
         guard machines.count > 1, let chronicle = chronicles[id] else { return true }
         let isComplete = chronicle.replicas.allSatisfy { replica in machines.contains { $0.replica == replica } }
@@ -199,8 +199,8 @@ extension Simulation {
         guard machine.shelved == nil, random.chance(0.5) else { return }
         // The operator runs `baton node forget` for the lost disk, during or after the repair of its copies.
         scheduler.after(random.duration(.milliseconds(500)...(.seconds(20)))) { [unowned self] in
-            // Run it on a node that already knows the new disk. Forgetting the new disk by mistake would exclude its node
-            // permanently.
+            // Run the command on a node that already knows the new disk. Another node might forget the new disk instead, which
+            // would exclude the wiped node permanently.
             let tellers = live.filter { teller in
                 teller !== machine
                     && teller.borrow { $0.live(at: teller.now(scheduler.now)) }?.contains(machine.replica) == true

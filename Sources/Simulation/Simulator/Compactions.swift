@@ -3,8 +3,8 @@ import Journal
 import Node
 package import Primitives
 
-/// Compaction on a simulated disk. A file keeps zeros in place of what was dropped, and its `frames` still list the
-/// dropped frames, so that the checks of replication apply unchanged.
+/// Compaction on a simulated disk. Dropped frames are overwritten with zeros but stay listed in `File.frames`, so that the
+/// replication checks work unchanged.
 extension SimulatedDisk {
     /// Compacts atomically. The real disk renames a synced new file over the old one, so a crash leaves one or the other.
     func compact(_ journal: JournalID, checkpoint: Range<UInt64>) -> NodeEvent {
@@ -27,7 +27,7 @@ extension SimulatedDisk {
         return .compacted(journal, upTo: checkpoint.upperBound, failure: nil)
     }
 
-    /// The frame at this offset, or for a gap the original frames that it replaces.
+    /// The position of the frame at this offset. For a gap, returns the positions of the original frames that the gap replaces.
     func placed(_ header: FrameHeader, at offset: UInt64, of journal: JournalID) -> [Placed] {
         let end = offset + UInt64(header.frameLength)
         guard header.isGap else { return [Placed(offset: offset, end: end, epoch: header.epoch)] }
@@ -121,7 +121,7 @@ extension Simulation {
         }
     }
 
-    /// Whether two copies are equal in all bytes that neither has dropped.
+    /// Whether two copies are equal, ignoring the ranges that compaction has dropped from either copy.
     func isEqualOutsideGaps(_ first: ArraySlice<UInt8>, _ second: ArraySlice<UInt8>, of journal: JournalID) -> Bool {
         var copies = [Array(first), Array(second.prefix(first.count))]
         for (index, header) in copies.flatMap({ SimulatedDisk.headers(in: $0, of: journal, at: 0) }) where header.isGap

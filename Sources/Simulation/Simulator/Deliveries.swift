@@ -43,7 +43,7 @@ extension Simulation {
                 }
             }
         }
-        // Check only the first try: after it the message is no longer scheduled, even if a node's wall clock has jumped.
+        // Check the release time only at the first try. Later tries follow the retry schedule, even if a wall clock has jumped.
         if transaction.attempt == 1, !message.wasTried { checkTime(message, link.machine) }
         checkBegins(transaction, link.machine)
     }
@@ -61,20 +61,20 @@ extension Simulation {
             !message.retryAsked, !message.wasReleased, !message.isDamaged
         else { return }
         let wait = Duration.seconds(Int64(seconds))
-        // The message may be due by either clock. A node compares the release time with its wall clock, which may have jumped, and
-        // waits out the remaining time on its monotonic clock, which may run fast.
+        // Accept a message that is due by the wall clock or by true time. A node compares the release time with its wall clock,
+        // which may have jumped, and waits out the remaining time on its monotonic clock, which may run fast.
         let isDue =
             machine.now(scheduler.now).wall >= accepted + wait * 0.9 || scheduler.now - message.submitted >= wait * 0.9
         if !isDue, !machine.hasStepped { fail("\(message.id) is sent before its time") }
     }
 
-    /// Whether the transaction began in an epoch that has ended, so that its result will be a late outcome.
+    /// Whether the transaction began in an epoch that has ended. Its result then goes to the new owner as a *late outcome*.
     private func isOrphaned(_ transaction: Transaction, _ link: Link) -> Bool {
         let journal = transaction.content.journal
         return link.machine.node?.owner(of: journal)?.epoch != link.epochs[transaction.request.id]
     }
 
-    /// Checks that the node does not resend a message whose late outcome it has received, or should still wait for.
+    /// Checks that the node does not resend a message if it has received the former owner's late outcome, or must wait for one.
     private func checkBegins(_ transaction: Transaction, _ machine: Machine) {
         let journal = transaction.content.journal
         guard let message = oracle.messages[transaction.message], !message.isDamaged,
@@ -99,7 +99,7 @@ extension Simulation {
     }
 
     /// Checks that after a journal is released, the new owner waits ten minutes before it retries an attempt that the former owner
-    /// left open, as long as that owner's process is running.
+    /// left open. The wait applies only while the former owner's process is running.
     private func checkReleased(
         _ key: AttemptKey, _ attempt: MailOracle.Attempt, _ epoch: UInt64, _ machine: Machine, _ name: String
     ) {
@@ -152,7 +152,7 @@ extension Simulation {
         _ key: AttemptKey, _ message: TrackedMessage, _ recipient: TrackedMessage.Recipient, isListed: Bool
     ) {
         let name = "\(message.id) to \(text(recipient.address))"
-        // If leases can be broken, a newer epoch may have held or cancelled the recipient unknown to this owner.
+        // If the plan can break leases, a newer owner may have held or cancelled the recipient without this owner's knowledge.
         if !plan.mayBreakLeases {
             if recipient.final == .cancelled { fail("the dot of \(name) after it was cancelled") }
             if recipient.isHeld { fail("the dot of \(name), which is held") }

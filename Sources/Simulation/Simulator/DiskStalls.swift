@@ -43,11 +43,11 @@ extension Simulation {
     /// The number of operations that wait for a node's disk, and so occupy its memory.
     package func diskBacklog(_ node: Int) -> Int { machines[node].disk.queue.count }
 
-    /// A working disk is never declared stalled, however busy or paused its process is.
+    /// Checks a node's report of a stalled disk. A working disk must never be reported, however busy or paused the process is.
     func checkStalled(_ machine: Machine) {
-        // Only a completed write proves that the disk works, so a stall can be declared a few read-only rounds after it ended.
+        // Allow a report soon after a stall has ended: only a completed write shows that the disk works, and reads may come first.
         let wasHanging = machine.stalledUntil.map { scheduler.now - $0 < .seconds(8) } ?? false
-        // Exempt full disks: unlike the real disk thread, a simulated one does not keep reporting while writes wait for space.
+        // Exempt plans with full disks. Unlike the real disk thread, the simulated one goes silent while writes wait for space.
         if !wasHanging, machine.syncDelay == .zero, !plan.faults.contains(.diskFull) {
             fail("\(machine.name) declares a working disk stalled")
         }

@@ -50,7 +50,7 @@ extension Simulation {
     private func check(_ request: DiskRequest, _ machine: Machine) {
         switch request {
         case .storePromise(let journal, let promise, _):
-            // Compare with the disk's state: a promise that a power loss erased before its sync does not count.
+            // Compare with the disk's queued or stored promise: a promise that a power loss erased before its sync does not count.
             let before = machine.disk.promised(journal)?.epoch ?? 0
             if promise.epoch < before {
                 fail("I2: \(machine.name) promises epoch \(promise.epoch) of \(journal.short) after \(before)")
@@ -70,7 +70,7 @@ extension Simulation {
             chronicles[journal]?.isSetAside = true
         case .compact(let journal, let checkpoint, _): checkCompaction(of: journal, checkpoint: checkpoint, machine)
         case .rescue(let journal):
-            // A needed copy may be set aside only if the revert was detected late. In that case, check only the mail.
+            // A node may set a needed copy aside only if its disk's revert was detected late. Skip this journal's checks then.
             if isWitnessLate {
                 chronicles[journal]?.isDamaged = true
                 return

@@ -25,7 +25,7 @@ extension Simulation {
         }
     }
 
-    /// Whether all events are collected, which finished journals wait for before they are retired.
+    /// Whether all events are collected. A finished journal is retired only after its events are collected.
     var areEventsCollected: Bool {
         !plan.collectsEvents
             || machines.allSatisfy { $0.node?.journalsToCollect().allSatisfy(\.range.isEmpty) != false }

@@ -23,7 +23,7 @@ extension Simulation {
         }
     }
 
-    /// Checks that an accept, even one into a new journal, has the client's sender and only the client's recipients.
+    /// Checks that an accept frame has the client's sender and only the client's recipients, even if it moves salvaged mail.
     private func checkAccept(_ accept: AcceptRecord) {
         guard let message = oracle.messages[accept.id] else { return fail("accept of a message that nobody sent") }
         for recipient in accept.recipients where message.index(of: recipient) == nil {
@@ -85,12 +85,12 @@ extension Simulation {
         let settings = machine.configuration
         let lifetime = message.reversePath == nil ? settings.nullSenderLifetime : settings.lifetime
         guard let accepted = message.accepted else { return }
-        // Expiry is suspended for ten minutes after a wall clock step. The node times that by its own clock, which may run fast.
+        // Expiry is suspended for ten minutes after a wall clock step, as measured by the node's own clock, which may run fast.
         if let lastStep = machine.lastStep,
             machine.now(scheduler.now).instant - machine.now(lastStep).instant < .minutes(10)
         {
-            // Allow an expiry that directly follows a content read: it may have been decided before the clock step, and then have
-            // waited for the header that its bounce quotes.
+            // Allow an expiry that directly follows a content read. The node may have decided on it before the clock step, and then
+            // waited for the disk to read the header that the bounce quotes.
             if machine.lastContentRead != scheduler.now {
                 fail("\(name) expired \(scheduler.now - lastStep) after a step of the wall clock")
             }
@@ -133,7 +133,7 @@ extension Simulation {
     private struct ExpectedReport {
         var lost: [[UInt8]] = []
         var relayed: [[UInt8]] = []
-        /// The delayed recipients. A report may list them only if it lists no failed ones.
+        /// The delayed recipients. A report may list them only if it lists no failed recipients.
         var late: [[UInt8]] = []
     }
 

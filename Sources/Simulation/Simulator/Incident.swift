@@ -19,7 +19,7 @@ struct Incident: CustomStringConvertible {
     var flapping: Duration?
     var began = Instant(nanoseconds: 0)
 
-    /// - Parameter wordings: Real replies that do not concern a recipient. Half of the incidents mix their words at random.
+    /// - Parameter wordings: Real replies that do not concern a recipient. The incident may use one, or a mix of their words.
     init(wordings: [Reply], _ random: inout SeededRandom) {
         stage = random.pick([nil, .mail, .mail, .rcpt, .rcpt, .data, .eod, .eod, .eod])
         share = random.pick([1, 1, 1, 0.5, 0.2, 0.05])
@@ -58,7 +58,7 @@ struct Incident: CustomStringConvertible {
 }
 
 extension Simulation {
-    /// Applies the upstream's incident to this stage. Returns true if that has answered the command or ended the connection.
+    /// Applies the upstream's incident to this stage. Returns true if the incident answered the command or ended the connection.
     func suffersIncident(at stage: Refusal.Stage?, _ link: Link) -> Bool {
         guard let incident = upstreams[link.upstream].incident, incident.stage == stage, incident.isOn(at: clock),
             random.chance(incident.share)

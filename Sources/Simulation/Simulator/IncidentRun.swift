@@ -18,7 +18,7 @@ package struct IncidentRun {
     private let deadShare: Double
     private var submitted: [(id: MessageID, at: Instant)] = []
 
-    /// - Parameter refusals: The replies from which wordings are drawn.
+    /// - Parameter refusals: The real replies from which the incident's reply text is drawn.
     package static func run(seed: UInt64, _ refusals: [Refusal], trace: ((String) -> Void)? = nil) -> Simulation {
         var run = IncidentRun(seed: seed)
         run.simulation.trace = trace
@@ -62,8 +62,8 @@ package struct IncidentRun {
         var delivered: [MessageID: Instant] = [:]
         simulation.onDelivery = { [unowned simulation] id, _, _ in delivered[id] = delivered[id] ?? simulation.clock }
         let length = min(max(interval * 150, .seconds(interval < .milliseconds(10) ? 20 : 45)), .minutes(30))
-        // Some incidents begin without a healthy phase. Short delays need that phase if there are fallback tiers: idle fallbacks
-        // give no latency to compare with, so the delay would look normal.
+        // Most runs send mail before the incident, so that the nodes learn the normal latency. With fallback tiers, a short delay
+        // can be detected only that way, because the idle fallbacks give no latency to compare with.
         let isShortDelay = if case .delay(let delay) = incident?.symptom { delay < .seconds(3) } else { false }
         let hasTiers = simulation.plan.configuration.routes.contains { !$0.fallback.isEmpty }
         if incident == nil || random.chance(0.9) || isShortDelay && hasTiers { send(for: length / 5) }
@@ -106,8 +106,8 @@ package struct IncidentRun {
                 + "\(late[0].id.short). Incident: \(incident?.description ?? "none")")
     }
 
-    /// Whether the incident rejects only some mail as spam. Such mail may be late, because the limit on retrying spam at another
-    /// upstream is reached before an ejection can lift it.
+    /// Whether the incident rejects only some mail as spam. Such mail may be late: only a limited amount of spam is retried at
+    /// another upstream, and that limit is reached before the failing upstream is ejected, which would lift the limit.
     private func isCappedSpam(_ incident: Incident) -> Bool {
         guard case .reply(let reply) = incident.symptom, reply.isPermanent,
             incident.share < 1 || incident.flapping != nil

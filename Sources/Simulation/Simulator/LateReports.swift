@@ -21,7 +21,7 @@ struct LateReports {
 }
 
 extension Plan {
-    /// Upstreams report their results: late, repeatedly, out of order, or not at all.
+    /// Makes the upstreams report their delivery results: late, repeatedly, out of order, or not at all.
     package mutating func useLateReports() {
         for index in configuration.upstreams.indices {
             configuration.upstreams[index].feedback = UpstreamFeedback(.plain)
@@ -30,7 +30,7 @@ extension Plan {
     }
 }
 
-/// Invariant 15: a kept recipient is resent once for each upstream that reports a block. No other recipient is resent.
+/// Invariant 15: mail that is kept after delivery is resent once for each upstream that reports a block. No other mail is resent.
 extension Simulation {
     private var reportDelay: Duration { (plan.configuration.keep.duration ?? .zero) / 10 }
 

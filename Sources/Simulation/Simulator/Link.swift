@@ -304,7 +304,7 @@ extension Simulation {
         }
     }
 
-    /// Draws whether this fault occurs now, by the upstream's current fault probabilities, and counts it if so.
+    /// Decides at random, by the upstream's current fault probabilities, whether this fault occurs now. Counts it if so.
     func strikes(_ fault: Fault, _ upstream: Int) -> Bool {
         guard let probability = upstreams[upstream].faultProfile.faults[fault], random.chance(probability) else {
             return false

@@ -45,7 +45,7 @@ final class Machine {
     var incarnation: UInt64 = 0
     /// The tickets of the upstream reports (`LateReport`) that the node is processing.
     var claims: Set<Ticket> = []
-    /// The cluster versions that the installed build can read. It takes effect at the next start.
+    /// The cluster versions that the installed build can read. A change takes effect at the next start.
     var build = VersionGate.readable
     /// The cluster versions that the running build can read.
     var readable: ClosedRange<UInt32> { configuration.versions.readable }
@@ -62,8 +62,8 @@ final class Machine {
 
     var peers: [Int: Peer] = [:]
     var inbox: [NodeEvent] = []
-    /// When a content read last completed. A frame written at that moment was decided on before the read, and so possibly before a
-    /// clock step.
+    /// When a content read last completed. The node decided to write any frame of that moment before the read began, and so
+    /// possibly before a clock step (`checkExpiry`).
     var lastContentRead: Instant?
     var isDiskScheduled = false
     var nextTick: Instant?

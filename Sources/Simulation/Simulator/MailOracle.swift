@@ -36,7 +36,7 @@ struct TrackedMessage {
         var deliveries: [Delivery] = []
         /// Whether an upstream rejected this recipient, or the whole message, with a 5xx reply.
         var isRefused = false
-        /// The recipient's state according to committed frames.
+        /// The recipient's final state according to committed frames; nil while it is unfinished.
         var final: Final?
         var isHeld = false
         var cancelAsked = false
@@ -49,7 +49,7 @@ struct TrackedMessage {
         /// The attempts that were reported as blocked, and that a node treated as bounced instead of resending.
         var bouncedAttempts: [AttemptKey] = []
 
-        /// Whether the recipient is finished, and no uncommitted `resend` frame can have changed that.
+        /// Whether the recipient is finished for certain. A kept recipient that was blocked may have an uncommitted `resend` frame.
         var isSettled: Bool { final != nil && kept.map { fates[$0.upstream] != .blocked } ?? true }
     }
 
@@ -125,7 +125,7 @@ struct MailOracle {
 
     private(set) var order: [MessageID] = []
     var messages: [MessageID: TrackedMessage] = [:]
-    /// The byte range and messages of each committed frame, to find the messages that a bit flip in a journal's only copy affects.
+    /// The byte range and messages of each committed frame. It shows which messages a bit flip in a journal's only copy affects.
     var places: [JournalID: [(offset: UInt64, end: UInt64, messages: [MessageID])]] = [:]
     var attempts: [AttemptKey: Attempt] = [:]
     /// The attempts without a committed outcome.
@@ -133,7 +133,7 @@ struct MailOracle {
     var unanswered: Set<AttemptKey> = []
     /// The attempts that were open when their journal changed owner.
     var orphaned: Set<AttemptKey> = []
-    /// Operator commands, by their unique reasons: `carriedOut` if in a committed frame, `refused` if a node refused them.
+    /// Operator commands, identified by their unique reasons. `carriedOut` holds those committed, and `refused` those refused.
     var carriedOut: Set<String> = []
     var refused: Set<String> = []
     /// The recipient list of each accept, by journal. It resolves the recipient indices of later frames.

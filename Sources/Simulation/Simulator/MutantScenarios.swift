@@ -2,9 +2,9 @@ package import Cluster
 import Node
 import Primitives
 
-/// Scripted runs for the mutants that random seeds reach too rarely.
+/// Scripted runs that detect the mutants (disabled safety checks) that random runs detect too rarely.
 extension Simulation {
-    /// The run that detects a mutant; nil if random seeds are enough.
+    /// Runs the scenario that detects this mutant; nil if the mutant has none, because random runs detect it.
     package static func scenario(without mutant: String) -> Simulation? {
         switch Mutation(rawValue: mutant) {
         case .dotWithoutLease:
@@ -49,9 +49,9 @@ extension Simulation {
         return simulation
     }
 
-    /// The owner of a journal with four replicas adds a fifth, in a frame that only it and the new replica have. The next owner
-    /// adds a different replica. If it may do so before a frame of its own epoch is committed, the two replica sets have disjoint
-    /// majorities (Ongaro 2015).
+    /// The owner of a journal with four replicas adds a fifth, in a frame that only the owner and the new replica have. The next
+    /// owner adds a different replica. If it were allowed to do so before a frame of its own epoch is committed, the two replica
+    /// sets would have disjoint majorities (Ongaro 2015).
     package static func twoChanges(_ mutations: Set<Mutation> = []) -> Simulation? {
         let simulation = threeNodes(mutations) { plan in
             plan.nodes = 6
@@ -129,7 +129,7 @@ extension Simulation {
         return (journal, chronicle)
     }
 
-    /// Returns false if the condition does not hold within a minute.
+    /// Runs until the condition holds. Returns false if it does not hold within a simulated minute.
     func run(until condition: () -> Bool) -> Bool {
         for _ in 0..<60_000 {
             if condition() { break }
@@ -182,10 +182,10 @@ extension Simulation {
         return simulation
     }
 
-    /// The operator releases a message that a takeover had held, and the new owner's attempt goes unanswered. The
-    /// upstream's late reply to the former owner must not decide that attempt, so the message stays held.
+    /// The operator releases a message that was held as uncertain after a takeover, and the new owner's attempt goes unanswered.
+    /// The upstream's late reply to the former owner must not count as the result of the new attempt, so the message stays held.
     package static func lateRefusal(_ mutations: Set<Mutation> = []) -> Simulation? {
-        // An unanswering upstream randomly closes the connection or stays silent. Find a seed in which it closes.
+        // With `dotUnanswered`, the upstream randomly closes the connection or stays silent. Find a seed in which it closes.
         (1...20).lazy.map { lateRefusal(mutations, seed: $0) }.first { $0 != nil } ?? nil
     }
 

@@ -62,8 +62,8 @@ extension Simulation {
         case (.bounce, .done):
             if !isFinished { fail("'bounce' of \(message.id) is done, and it is not finished on the disks") }
         case (_, .notFound):
-            // "Not found" is wrong only on a single node, and only if no frame that finishes the message may be in
-            // flight.
+            // Check "not found" only on a single node, and only if the message has no uncommitted frame, which might have finished
+            // it.
             if message.answer == .queued, !message.isFinished, !message.isDamaged, message.isNewestCommitted,
                 machines.count == 1
             {

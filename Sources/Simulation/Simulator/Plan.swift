@@ -5,7 +5,7 @@ import Routing
 /// The parameters of a run, either drawn from a seed or written by a test.
 package struct Plan: Sendable {
     package var seed: UInt64
-    /// 1, 3 or 5. A single node has an exact clock and a long run with few events; clusters have short, dense runs.
+    /// The node count: 1, 3 or 5. A single node has an exact clock and a long run with few events; clusters have short, dense runs.
     package var nodes = 1
     /// How long clients submit mail and faults occur. Afterwards all faults are healed, and the queue must empty.
     package var duration: Duration
@@ -40,12 +40,12 @@ package struct Plan: Sendable {
     package var clientsWait: ClosedRange<Duration> = .milliseconds(20)...(.seconds(5))
     /// The number of turns after which the run counts as endless; nil for a default by the number of nodes.
     package var mostTurns: Int?
-    /// Nodes run older builds beside the current one, are upgraded and downgraded, and versions are finalized at some
-    /// moment.
+    /// Whether nodes run older builds beside the current one. They are then upgraded and downgraded, and cluster versions are
+    /// finalized, at random times.
     package var isMixed = false
-    /// In a mixed plan, the builds that the nodes run before their upgrade, assigned in turn.
+    /// With `isMixed`, the builds that the nodes run before their upgrade, assigned round-robin.
     package var olderBuilds = [Simulation.older]
-    /// In a mixed plan, operators also try to finalize the versions below the newest.
+    /// With `isMixed`, whether operators finalize one version at a time, instead of going straight to the newest.
     package var finalizesEachVersion = false
     /// Empty disks are marked as belonging to a new cluster (`VersionGate.isNewCluster`), as in the product.
     package var createsNewDisks = false
@@ -53,7 +53,7 @@ package struct Plan: Sendable {
     package var promptCompactionEvery: Duration?
     /// Every message has events, which a collector on each node stores.
     package var collectsEvents = false
-    /// Producers add messages to journals of their own.
+    /// Whether simulated producers add messages to journals of their own, as broadcasts do (`Producers.swift`).
     package var hasProducers = false
     private(set) var hasKeys = false
     /// For a negative test: clock rates differ by more than leases tolerate.
@@ -77,8 +77,8 @@ package struct Plan: Sendable {
         configuration.largestClusterWithoutKeyLookups = 1
     }
 
-    /// Adds nodes that return with a reverted disk, or after a long absence. A quarter of the plans get wall clock jumps instead
-    /// of reverts, never both, because repairing a revert requires the nodes' clocks to agree.
+    /// Adds nodes that return with a reverted disk, or after a long absence. A quarter of the plans get wall clock jumps instead of
+    /// reverts. No plan gets both, because repairing a revert requires the nodes' clocks to agree.
     package mutating func useStaleNodes() {
         guard nodes > 1 else { return }
         let hasWrongClocks = seed / 4 % 4 == 0
@@ -121,8 +121,8 @@ package struct Plan: Sendable {
     var slowestSync: Duration { isDense ? .seconds(2) : .seconds(60) }
     var longestReply: Duration { isDense ? .seconds(15) : .minutes(9) }
     var longestDrain: Duration { isDense ? .seconds(15) : .minutes(45) }
-    /// The time allowed for settling, beyond the retry delays. For a single node it covers the longest transaction; for
-    /// a cluster, the wait for the open attempts of a released epoch.
+    /// The time allowed for the queue to empty, in addition to the retry delays. For a single node it covers the longest
+    /// transaction. For a cluster it covers a new owner's wait for the attempts that the former owner left open.
     var longestSettling: Duration { isDense ? .minutes(15) : .hours(2) }
     var otherRetries: [[Duration]] {
         isDense

@@ -20,7 +20,7 @@ extension Plan {
         self.init(seed: seed, duration: duration, messages: random.number(3...25), configuration: configuration)
         self.nodes = nodes
         let share = random.fraction()
-        // Drawn separately, so that the other faults of recorded seeds stay the same.
+        // A separate generator keeps the other faults of recorded seeds unchanged.
         var barriers = SeededRandom(seed: seed ^ 0xe62e_5500)
         if nodes > 1, barriers.chance(0.4) { faults.insert(.egress) }
         if Plan.hasDiskStalls(seed: seed), nodes > 1 { faults.insert(.diskStall) }
@@ -76,8 +76,8 @@ extension Plan {
         if wire.upperBound > .milliseconds(500) { wire = .milliseconds(5)...(.milliseconds(500)) }
     }
 
-    /// Configures replication, and shortens all waits to seconds, so that a cluster does in a minute what takes one
-    /// node hours.
+    /// Configures replication, and shortens all waits to seconds, so that a minute of a cluster's run covers as much as hours of a
+    /// single node's run.
     private static func configureCluster(
         _ configuration: inout NodeConfiguration, _ nodes: Int, _ random: inout SeededRandom
     ) {

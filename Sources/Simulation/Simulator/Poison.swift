@@ -9,7 +9,7 @@ extension Simulation {
     /// How often poisonous messages have crashed this node.
     package func crashes(of node: Int) -> Int { machines[node].crashCount }
 
-    /// Simulates a fix of the bug, after which the operator releases everything from quarantine.
+    /// Simulates fixing the bug that caused the crashes, after which the operator releases everything from quarantine.
     package func cure(at node: Int) {
         poisoned = []
         let ticket = ticket()

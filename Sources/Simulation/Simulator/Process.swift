@@ -100,8 +100,8 @@ extension Simulation {
         }
     }
 
-    /// Treats uncommitted frames that survived after the damage as committed, except accepts whose content is
-    /// incomplete.
+    /// Tells the oracle to treat the uncommitted frames that survived after a damaged part as committed. Skips accepts whose
+    /// content is incomplete.
     private func applySalvaged(_ places: [Chronicle.Place], _ journal: JournalID, from committed: UInt64) {
         for place in places where place.offset >= committed {
             guard let chronicle = chronicles[journal], let frame = chronicle.written[place],
@@ -160,7 +160,7 @@ extension Simulation {
         say("bits flip in \(journal.short) at \(offset): frame of \(hit.map(\.short).joined(separator: ", "))")
     }
 
-    /// Crashes the machine by a random one of the enabled kinds of crash, if there is any.
+    /// Crashes the machine by a power loss or a kill, chosen at random among those that the plan enables.
     func crashSomehow(_ machine: Machine) {
         guard machine.node != nil, !isHealed, !awaitsWitness else { return }
         let kinds = [Fault.powerLoss, .kill].filter { plan.faults.contains($0) }

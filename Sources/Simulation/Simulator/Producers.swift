@@ -17,7 +17,7 @@ extension Simulation {
             for machine in live {
                 openProducer(at: machine)
                 for status in machine.node?.producers(at: machine.now(scheduler.now)) ?? [] {
-                    // Meanwhile the journal may change its owner, or another batch may be appended.
+                    // During this delay the journal may change owner, or another batch may be appended, which makes `status` stale.
                     later(random.duration(.zero...interval), machine) { [unowned self] in produce(status, machine) }
                 }
             }

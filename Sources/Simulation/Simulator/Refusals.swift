@@ -8,7 +8,7 @@ package struct Refusal: Hashable, Sendable {
 
     package var stage: Stage
     package var reply: Reply
-    /// Whether the table's label says that the reply is about the recipient, or is greylisting.
+    /// Whether the reply's class in the table says that it is about the recipient, or is greylisting.
     var concernsRecipient = false
 
     /// Parses a table of replies (tab-separated: code, enhanced code, text, provider, stage, class …). A reply with an unknown
@@ -54,8 +54,7 @@ extension Simulation {
                 simulation.upstreams[index].refusal = random.pick(refusals)
                 simulation.upstreams[index].refusedSenders = Set(Simulation.refused.map { Array($0.utf8) })
             }
-            // Send more messages than an upstream has connections, and enough to trip any count of consecutive
-            // refusals.
+            // Send more messages than an upstream has connections, and enough to exceed every threshold on consecutive refusals.
             for _ in 0..<30 { simulation.sendSomewhere(from: Simulation.refused, &random) }
             for _ in 0..<20 where simulation.violation == nil {
                 for _ in 0..<random.pick([0, 1, 5]) { simulation.sendSomewhere(from: Simulation.refused, &random) }

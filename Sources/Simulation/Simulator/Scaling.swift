@@ -17,7 +17,7 @@ package struct Traffic: Sendable {
     }
 }
 
-/// Heartbeats and digests are counted separately, because they depend on time and not on mail.
+/// The traffic between nodes. Heartbeats and digests are counted separately, because they depend on time and not on mail.
 struct PeerTraffic {
     var heartbeats = Traffic()
     var other = Traffic()

@@ -7,7 +7,7 @@ extension Simulation {
         heal()
         deliverDespiteBarriers()
         runUntilQuiet("after everything was healed")
-        // Repeat, because a connection from before the healing may end in another unanswered dot.
+        // Repeat, because a connection opened before the healing may still leave a final dot unanswered, which holds more mail.
         for _ in 0..<5 where !heldMessages.isEmpty && violation == nil {
             for id in heldMessages {
                 totals.held += 1
@@ -36,8 +36,8 @@ extension Simulation {
         fail(whyNotQuiet(when))
     }
 
-    /// The number of unfinished recipients. Those that can still cause a bounce count twice, so that the number still falls when a
-    /// recipient fails and its bounce is queued.
+    /// The number of unfinished recipients. Those that can still cause a bounce count twice, so that the number falls even when a
+    /// failed recipient is replaced by the recipient of its bounce.
     private var workLeft: Int {
         oracle.order.reduce(0) { sum, id in
             guard isPending(id), let message = oracle.messages[id] else { return sum }

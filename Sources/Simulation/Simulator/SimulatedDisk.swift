@@ -3,11 +3,11 @@ import Journal
 import Node
 import Primitives
 
-/// One simulated disk: the files' contents, what of them would survive a power loss, and the disk thread's queue.
+/// One simulated disk: the files' contents, which parts of them would survive a power loss, and the disk thread's queue.
 ///
-/// The thread executes all queued operations in order, as one *round*. An operation other than a write is durable
-/// before the next begins; written bytes are durable when the round's sync ends. A process that dies during a round
-/// leaves the effects of some prefix of it. A power loss also loses any subset of the unsynced sectors.
+/// The thread executes all queued operations in order, as one *round*. An operation other than a write is durable before the next
+/// begins; written bytes are durable when the round's sync ends. If the process dies during a round, only the first few operations
+/// take effect. A power loss also loses a random subset of the unsynced sectors.
 final class SimulatedDisk {
     enum Operation {
         case request(DiskRequest)
@@ -35,7 +35,7 @@ final class SimulatedDisk {
         var isMarkedDamaged = false
         /// Whether the file has damage that no start-up has found yet.
         var isDamagedUnseen = false
-        /// `noted` counts the frames that the `Chronicle` knows this disk holds, and `agreed` those that match the committed ones.
+        /// `noted` counts the frames that the `Chronicle` has recorded for this copy; `agreed`, those that match committed frames.
         var noted = 0
         var agreed = 0
 
@@ -94,7 +94,7 @@ final class SimulatedDisk {
     /// The journals with a file or a promise on this disk.
     var journals: [JournalID] { Set(files.keys).union(promises.keys).sorted() }
     var used: UInt64 { files.values.reduce(0) { $0 + UInt64($1.allocated) } }
-    /// Whether the copy has lost no acknowledged frames, whatever the node believes.
+    /// Whether the copy really has all the frames that it acknowledged. The node may not know that it has lost some.
     func isWhole(_ journal: JournalID) -> Bool {
         !revertedJournals.contains(journal) && files[journal]?.isWhole ?? !markedWithoutFile.contains(journal)
     }
@@ -139,7 +139,7 @@ final class SimulatedDisk {
         return reference.runs.allSatisfy { $0.offset + UInt64($0.count) <= UInt64(length) }
     }
 
-    /// The bytes that a range will hold after the queued writes, which a read would wait for.
+    /// The bytes that a range will hold after the queued writes. A real read would wait for those writes.
     private func queued(_ journal: JournalID, _ range: Range<Int>) -> [UInt8]? {
         var view = files[journal]?.bytes ?? []
         for operation in stalled + (round ?? []) + queue {
@@ -185,7 +185,7 @@ extension SimulatedDisk {
         var answers: [NodeEvent] = []
         var waiting = Set(stalled.compactMap(\.journal))
         for operation in operations {
-            // A journal's operations stay in order, so all wait behind one that waits for space.
+            // A journal's operations stay in order, so once one waits for disk space, the journal's later operations wait too.
             if let journal = operation.journal, waiting.contains(journal) || lacksRoom(operation) {
                 if waiting.insert(journal).inserted { answers.append(.diskFull) }
                 stalled.append(operation)

@@ -187,7 +187,7 @@ extension Simulation {
 
     // MARK: Checks of peer messages
 
-    /// Records the late outcomes and releases that a process has received, which it must then honour.
+    /// Records the late outcomes and journal releases that a process has received, to check later that the process honours them.
     func heard(_ event: ClusterEvent, _ machine: Machine) {
         guard case .received(let message, let sender, _) = event else { return }
         checkVersion(of: sender, heardBy: machine)
@@ -207,7 +207,7 @@ extension Simulation {
     private func checkGrants(_ answers: ClaimAnswers, _ machine: Machine) {
         for case .granted(let offer) in answers.items {
             if let chronicle = chronicles[offer.journal], !chronicle.everyReplica.contains(machine.replica) {
-                // A node that was joining can have the longest copy, and the claimant then needs its grant (`betterWitness`).
+                // Exempt a joining node: it can have the longest copy, and the claimant then needs its grant (`betterWitness`).
                 if offer.end > 0 { continue }
                 fail("I9: \(machine.name) grants \(offer.journal.short), whose replica it is not")
             }

@@ -18,7 +18,7 @@ package final class Simulation {
     package internal(set) var totals = Totals()
     /// The first violated invariant. The run stops there.
     package internal(set) var violation: String?
-    /// A hash of all steps and effects. Two runs of the same plan must have the same one.
+    /// A hash of all steps and effects. Two runs of the same plan must have the same hash.
     package internal(set) var fingerprint: UInt64 = 14_695_981_039_346_656_037
     /// What the nodes have sent to each other. Nil unless it is being measured, because encoding is slow.
     var traffic: PeerTraffic?
@@ -45,7 +45,7 @@ package final class Simulation {
     var links: [LinkID: Link] = [:]
     /// Whether any machine's wall clock has stepped.
     var hasStepped = false
-    /// The latest disk revert. `lost` is the progress mark that a peer has seen, but the reverted disk lacks.
+    /// The latest revert of a disk to a snapshot. `lost` is the highest progress mark that a peer has seen and the snapshot lacks.
     var lastRevert: (machine: Machine, process: Int, disk: SimulatedDisk, lost: ProgressMark)?
     /// For scenarios: how long an upstream takes to answer a dot.
     var dotDelay: Duration?
@@ -146,7 +146,7 @@ package final class Simulation {
 
     // MARK: Faults and tracing
 
-    /// Draws whether an enabled fault occurs now, and counts it if so.
+    /// Decides at random whether this fault occurs now, if the plan enables it. Counts it if so.
     func hits(_ fault: Fault, _ probability: Double) -> Bool {
         guard !isHealed, !awaitsWitness, plan.faults.contains(fault), random.chance(probability) else { return false }
         count(fault)

@@ -2,7 +2,7 @@ package import Cluster
 import Node
 import Primitives
 
-/// Nodes that return with an old state: a disk that was reverted to a snapshot, or after a long absence.
+/// Nodes that return with outdated state, because their disk was reverted to a snapshot or they were down for a long time.
 extension Simulation {
     func scheduleReverts() {
         occasionally(plan.duration / 4) { simulation in
@@ -16,7 +16,7 @@ extension Simulation {
     }
 
     /// Whether the reverted node has yet to hear from a witness, a peer that detects the revert (`protocol.md`, 'Reverted disk').
-    /// Recovery is guaranteed only if one responds in time, so no new fault starts meanwhile.
+    /// Recovery is guaranteed only if a witness responds in time, so no new fault starts meanwhile.
     var awaitsWitness: Bool { lastRevert.map { $0.disk.progress.lost < $0.lost } ?? false }
 
     /// Whether a drain restarted the reverted node before its slow disk had stored the witness's progress mark.
@@ -36,7 +36,7 @@ extension Simulation {
         boot(machine)
     }
 
-    /// Kills the node and replaces its disk by the snapshot. It stays down.
+    /// Kills the node and replaces its disk by the snapshot. The node stays down.
     func revert(_ machine: Machine, to snapshot: SimulatedDisk) {
         count(.revertedDisk)
         say("\(machine.name) is reverted to a snapshot")
@@ -71,9 +71,9 @@ extension Simulation {
         return simulation.settled(after: .seconds(5))
     }
 
-    /// Node a accepts a message while b is down, and is then reverted. It learns that from c, and then can reach only b.
+    /// Node a accepts a message while b is down, and is then reverted. Node c tells a of the revert and dies, leaving only b.
     ///
-    /// - Parameter forgetsJournal: The snapshot is older than the message's journal.
+    /// - Parameter forgetsJournal: Whether the snapshot is older than the message's journal, and so has no copy of it.
     package static func revertedWithoutIntactCopy(forgetsJournal: Bool, _ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeNodes(mutations)
         let (machine, snapshot) = (simulation.machines[0], simulation.machines[0].disk.snapshot())
@@ -92,7 +92,7 @@ extension Simulation {
         return simulation.settled(after: .seconds(10))
     }
 
-    /// The snapshot of node a has a queued message. Its journal has since been retired, and the others have forgotten it.
+    /// Node a is reverted to a snapshot with a queued message, whose journal the other nodes have since retired and forgotten.
     package static func revertedBeforeRetirement(_ mutations: Set<Mutation> = []) -> Simulation {
         let simulation = threeNodes(mutations)
         simulation.queueMessages(at: 0)
@@ -122,7 +122,7 @@ extension Simulation {
 }
 
 extension SimulatedDisk {
-    /// A copy of what is on the disk now, as a snapshot of a running machine has it.
+    /// A copy of the disk's current contents, like a snapshot of a running virtual machine.
     func snapshot() -> SimulatedDisk {
         let copy = SimulatedDisk(id: id, number: number)
         (copy.files, copy.originals, copy.promises, copy.tombstones) = (files, originals, promises, tombstones)

@@ -22,7 +22,7 @@ extension Simulation {
             mix(UInt64(bitPattern: scheduler.now.nanoseconds) ^ UInt64(machine.index))
             observe(machine)
             perform(effects, machine)
-            // End the turn at random, so that turns consist of one event or of several.
+            // End the node's turn at random, so that some turns have one event and others have several.
             if machine.inbox.isEmpty || random.chance(0.5) { endTurn(machine) }
         }
         if machine.node == nil { machine.inbox.removeAll() }

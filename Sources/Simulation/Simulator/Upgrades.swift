@@ -86,8 +86,7 @@ extension Simulation {
 
     // MARK: Versions on peer connections
 
-    /// Whether two nodes have the same active version, and so may connect. The one that is behind learns the higher
-    /// version.
+    /// Whether two nodes have the same active version, and so may connect. A node with the lower version is told the higher one.
     func agree(_ a: Machine, _ b: Machine) -> Bool {
         for (one, other) in [(a, b), (b, a)] where one.spoken.lowerBound > other.spoken.lowerBound {
             feed(other, .cluster(.versionActive(one.spoken.lowerBound)))

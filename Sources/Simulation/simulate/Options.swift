@@ -18,7 +18,7 @@ struct Options: Sendable {
     var mutant: String?
     /// If not empty, each seed runs `Simulation.refusals` with these replies instead of a random plan.
     var refusals: [Refusal] = []
-    /// Runs `IncidentRun` with the wordings of `refusals` instead.
+    /// Whether each seed runs `IncidentRun`, with reply texts from `refusals`, instead of `Simulation.refusals`.
     var hasIncidents = false
     var collectsEvents = false
     var hasProducers = false

@@ -11,7 +11,7 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
     /// The index of the `@` before the domain; `bytes.count` for a bare `postmaster`.
     package var at: Int { Int(atPlace) }
 
-    /// For addresses that were parsed before, such as those read from a journal. The domain follows the last `@`.
+    /// Creates an address without validation, for bytes that were parsed before, as in a journal. The domain follows the last `@`.
     package init(parsed bytes: [UInt8]) {
         self.bytes = bytes
         atPlace = UInt32(bytes.lastIndex(of: 0x40) ?? bytes.count)
@@ -30,7 +30,7 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
     /// The domain in lower case ASCII, for comparison.
     package var domainKey: String { String(lowercasing: domain) }
     package var description: String { String(decoding: bytes, as: UTF8.self) }
-    /// Whether it needs SMTPUTF8 (RFC 6531).
+    /// Whether the address has non-ASCII characters, and so needs SMTPUTF8 (RFC 6531).
     package var isInternationalized: Bool { !bytes.withUnsafeBytes { $0.isASCII } }
 
     /// The same mailbox with its domain as A-labels (RFC 5890 §2.3.2.1); unchanged if the domain has no such form.
@@ -58,7 +58,7 @@ extension Address {
     package init(path: some Collection<UInt8>, isLenient: Bool = false) throws(PathError) {
         var text = Array(path)
         if text.first != 0x3c { text = [0x3c] + text + [0x3e] }
-        // The closure's own error type is not inferred through `withUnsafeBytes`: carry the outcome as a value.
+        // `withUnsafeBytes` does not preserve a typed error, so the closure returns a `Result` instead of throwing.
         let outcome = text.withUnsafeBytes { line -> Result<Address, PathError> in
             var scanner = PathScanner(line: line, isLenient: isLenient)
             do throws(PathError) {

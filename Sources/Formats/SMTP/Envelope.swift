@@ -8,7 +8,7 @@ package struct Envelope: Hashable, Sendable {
         case binary
     }
 
-    /// Nil is the null reverse-path, `<>`.
+    /// The envelope sender; nil for the null reverse-path (`<>`).
     package var reversePath: Address?
     package var recipients: [Address]
     package var body: Body

@@ -85,8 +85,8 @@ extension Reply {
     /// True for 2xx. Unlike `isPositive`, it is false for 354.
     package var isSuccess: Bool { code < 300 }
 
-    /// Whether this reply to RCPT means that the transaction is full (RFC 5321 §4.5.3.1.10, which says to treat 552 as
-    /// 452). Both codes can also mean a full disk or mailbox; the enhanced code then says so.
+    /// Whether this reply to RCPT means that the transaction is full (RFC 5321 §4.5.3.1.10, which says to treat 552 as 452). Both
+    /// codes can also mean a full disk or mailbox, which only the enhanced code can distinguish.
     package var saysTooManyRecipients: Bool {
         countsRecipients || enhanced == nil && (code == 452 || code == 552)
     }
@@ -111,7 +111,7 @@ extension Reply {
         stage.isBeforeMail ? !isSuccess : [530, 534, 535, 538].contains(code)
     }
 
-    /// Postfix's reply to a client address that it does not admit. By default it is delayed until RCPT (`smtpd_delay_reject`).
+    /// Whether this is Postfix's rejection of the client's IP address. By default it comes only at RCPT (`smtpd_delay_reject`).
     package var deniesClientHost: Bool { text.contains(words: Array("client host rejected: access denied".utf8)) }
 
     /// Whether the text has an IP address in brackets, which is how providers name a client that they block or throttle.
@@ -124,7 +124,7 @@ extension Reply {
 }
 
 extension [UInt8] {
-    /// Whether these lower-case bytes occur, in either case.
+    /// Whether the text contains `words`, ignoring case. `words` must be in lower case.
     fileprivate func contains(words: [UInt8]) -> Bool {
         guard count >= words.count else { return false }
         for start in 0...(count - words.count) {

@@ -144,8 +144,8 @@ package struct ChunkWriter: Sendable {
 
     package init() {}
 
-    /// Returns the chunk for the next piece. A piece with only a stuffing dot gives none, as some servers reject empty
-    /// chunks.
+    /// Returns the BDAT chunk for the next piece of content. A piece that is only a stuffing dot produces no chunk, because some
+    /// servers reject empty chunks.
     package mutating func chunk(_ stuffed: ArraySlice<UInt8>) -> [UInt8] {
         var content: [UInt8] = []
         content.reserveCapacity(stuffed.count)

@@ -10,7 +10,7 @@ struct ClientLogin: Hashable, Sendable {
         case failed(String, Reply?)
     }
 
-    /// Some servers reject longer commands, so a longer initial response is sent only after the upstream's 334.
+    /// The length limit for the AUTH command, as some servers reject longer ones. A longer initial response waits for the 334.
     private static let maximumCommand = 512
     /// No SASL mechanism needs more challenges than this.
     private static let maximumChallenges = 8

@@ -12,7 +12,7 @@ internal import Primitives
 ///   the final dot. The caller may begin the next transaction early; its commands are held back until then.
 /// - The final dot is written only after the caller confirms that the attempt is committed. If the caller refuses, the
 ///   connection is dropped, which is the only way to withdraw a message after DATA.
-/// - A connection that is lost before the final dot means 'not sent', and after it 'unanswered'. Only the second can
+/// - A connection that is lost before the final dot means 'not sent', and after it 'unanswered'. Only 'unanswered' can
 ///   cause a duplicate.
 /// - Every transaction that began gets exactly one `finished`, and a connection that ends gets one `close`.
 package struct ClientSession: ~Copyable, Sendable {
@@ -53,8 +53,8 @@ package struct ClientSession: ~Copyable, Sendable {
         case contentSent(UInt64, chunks: Int = 0)
         /// The attempt is committed: this transaction's final dot may be written. May come any time after `begin`.
         case permitFinalDot(UInt64)
-        /// The attempt will not be committed. Before the final dot this drops the connection; after it, it has no
-        /// effect.
+        /// The attempt will not be committed. If the final dot has not been written yet, the connection is dropped; otherwise this
+        /// event has no effect.
         case refuseFinalDot(UInt64)
         case tlsStarted
         /// The SASL response for the `authenticate` action, in base64; nil if there is no initial response or the
@@ -98,7 +98,7 @@ package struct ClientSession: ~Copyable, Sendable {
     /// The text of the upstream's 220 reply.
     package internal(set) var greeting: [UInt8] = []
     package internal(set) var isEncrypted = false
-    /// Transactions that ended on this connection.
+    /// The number of transactions that have ended on this connection.
     package private(set) var completed = 0
 
     var phase = Phase.greeting

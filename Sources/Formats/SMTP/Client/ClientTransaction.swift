@@ -103,7 +103,7 @@ struct ClientTransaction: Sendable {
     }
 
     mutating func handle(_ reply: Reply, into output: inout [UInt8]) -> Verdict {
-        // 421 can follow any command (RFC 5321 §3.8). It defers the message only after the final dot; before, it means 'not sent'.
+        // 421 can follow any command (RFC 5321 §3.8). After the final dot it defers the message; earlier, it means 'not sent'.
         if reply.code == 421, step != .finalDot {
             endedByPeer = true
             stop(.closing, reply)

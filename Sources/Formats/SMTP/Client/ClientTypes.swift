@@ -104,9 +104,9 @@ package struct Capabilities: Hashable, Sendable {
 
 /// A request to send one message to some of its recipients over one connection.
 package struct TransactionRequest: Hashable, Sendable {
-    /// Chosen by the caller, and unique on its connection.
+    /// The transaction's id, chosen by the caller and unique on its connection.
     package var id: UInt64
-    /// Nil is the null reverse-path.
+    /// The envelope sender; nil for the null reverse-path (`<>`).
     package var reversePath: Address?
     package var recipients: [Address]
     /// For SIZE, in bytes; nil when it is not known.
@@ -201,7 +201,7 @@ package struct TransactionResult: Hashable, Sendable {
     package var staleConnection = false
 }
 
-/// Why a connection never became ready. It concerns the upstream, never a message.
+/// Why a connection never became ready. Such a failure is attributed to the upstream, never to a message.
 package struct UpstreamFailure: Error, Hashable, Sendable, CustomStringConvertible {
     package var stage: Stage
     package var reply: Reply?
@@ -235,7 +235,7 @@ package struct ClientTimeouts: Hashable, Sendable {
 
     package init() {}
 
-    /// Nil if the session is idle or is waiting for the caller.
+    /// The timeout for a deadline; nil if the session is idle or is waiting for the caller.
     package func limit(_ deadline: ClientSession.Deadline) -> Duration? {
         switch deadline {
         case .greeting: greeting

@@ -40,8 +40,8 @@ package struct ReplyParser: Sendable {
 
     package init() {}
 
-    /// Reads up to the end of one reply, or all of `bytes` when they hold no end. Call again with the rest until the
-    /// reply is nil.
+    /// Consumes bytes up to the end of one reply, or all of them if the reply is incomplete. Call it again with the remaining bytes
+    /// until it returns no reply.
     ///
     /// - Parameter routine: A reply with this code is returned without its text, which the caller does not need.
     package mutating func next(_ bytes: UnsafeRawBufferPointer, routine: Int? = nil) throws(Malformed) -> (
@@ -115,7 +115,7 @@ package struct ReplyParser: Sendable {
         return reply
     }
 
-    /// The enhanced code at the start of a text, and its length. The first two bytes rule out most other texts.
+    /// Parses the enhanced status code at the start of a text, and returns its length. The first check quickly rejects most texts.
     private static func enhancedCode(_ line: UnsafeRawBufferPointer) -> (EnhancedCode, length: Int)? {
         guard line.count >= 5, line[1] == 0x2e, line[0] == 0x32 || line[0] == 0x34 || line[0] == 0x35 else {
             return nil

@@ -5,7 +5,7 @@
 struct AuthorScan {
     private static let basis: UInt32 = 2_166_136_261
 
-    /// FNV-1a. Journals store it, so the function must not change.
+    /// The FNV-1a hash of the address. Journals store it, so the hash function must not change.
     private(set) var hash = AuthorScan.basis
     private var isComplete = false
     private var isQuoted = false

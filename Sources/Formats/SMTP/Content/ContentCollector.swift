@@ -64,7 +64,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         header = HeaderScan(wanted: headerFields)
     }
 
-    /// Whether the message is going to be refused whatever follows; no more of its content is kept.
+    /// Whether the message is already certain to be rejected. If so, the rest of its content is discarded.
     package var isRefused: Bool { !fatalDefects.isEmpty }
 
     /// The reply that will reject the message; nil if there is no reason so far.
@@ -138,7 +138,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         precondition(!end.isComplete, "a stuffed line was taken for the final dot's")
     }
 
-    /// Call it after the last chunk. An unterminated last line gets a CRLF, which the final dot will need.
+    /// Ends a BDAT message after its last chunk. An unterminated last line gets a CRLF, which must precede the final dot.
     package mutating func finish(into content: inout [UInt8]) {
         var rest: [UInt8] = []
         encoder?.finish(&rest)

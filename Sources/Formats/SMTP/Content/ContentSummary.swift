@@ -1,12 +1,12 @@
 /// The facts that `ContentCollector` found about a message.
 package struct ContentSummary: Hashable, Sendable {
-    /// In bytes without dot-stuffing and final dot, as SIZE counts them (RFC 1870 §3).
+    /// The message size in bytes, without dot-stuffing and the final dot, as SIZE counts it (RFC 1870 §3).
     package var size: UInt64 = 0
     /// The size in bytes of the dot-stuffed header, including the line that ends it.
     package var headerSize = 0
-    /// `MessageRepair` may change the message.
+    /// Whether the message may be malformed, and so must go through `MessageRepair`.
     package var needsRepair = false
-    /// The `Received` fields, including the removed ones that `X-Baton-Hops` counts.
+    /// The number of `Received` fields, plus the number of removed ones that `X-Baton-Hops` records.
     package var receivedCount = 0
     package var hasDate = false
     package var hasFrom = false

@@ -5,10 +5,10 @@ internal import Primitives
 /// It does not use `HeaderReader` because it runs on every message, on lines that are still in the connection's buffer. It
 /// copies a line only if the line spans two reads.
 struct HeaderScan {
-    /// The bytes kept of a line that spans two reads. This exceeds the longest valid line.
+    /// How many bytes are buffered of a line that spans two reads. The limit exceeds the longest valid line.
     private static let maximumKept = 1024
 
-    /// True until the empty line, or a line that is not a field.
+    /// Whether the scan is still in the header, which ends at an empty line or at a line that is not a field.
     private(set) var isOpen = true
     private var hasField = false
     /// The last field was an empty `Message-ID:`, whose value is on the next line.
@@ -26,7 +26,7 @@ struct HeaderScan {
 
     init(wanted: [[UInt8]]) { self.wanted = wanted }
 
-    /// Whether the header has a fault that SMTP can carry but receivers reject or misread.
+    /// Whether the header has a defect that SMTP permits, but that receivers reject or misread.
     var isMalformed: Bool { hasFault || addresses?.isSuspect == true }
 
     mutating func beginLine(_ bytes: UnsafeRawBufferPointer) {
@@ -117,7 +117,7 @@ struct HeaderScan {
         extendField(bytes[body], &summary)
     }
 
-    /// Adds a line to the last field that is kept, without the white space around the value (RFC 5322 §2.2.3).
+    /// Appends a line to the value of the last collected field, without the white space around the value (RFC 5322 §2.2.3).
     private func extendField(_ text: Slice<UnsafeRawBufferPointer>, _ summary: inout ContentSummary) {
         var text = text
         let last = summary.headerFields.count - 1

@@ -158,7 +158,7 @@ package struct ReceivedField: Hashable, Sendable {
         output.append("\r\n")
     }
 
-    /// A name from a peer may contain any printable character. Those not valid in a domain or an IP address become `_`.
+    /// Appends a name from a peer, replacing each character that is not valid in a domain or an IP address with `_`.
     private func appendName(_ name: [UInt8], to output: inout TextSink) {
         if name.isEmpty { return output.append("unknown") }
         for byte in name { output.append(ReceivedField.isPlain(byte) ? byte : 0x5f) }

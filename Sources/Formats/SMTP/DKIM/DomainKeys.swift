@@ -15,7 +15,7 @@ package struct DomainKey: Hashable, Sendable {
         self.key = key
     }
 
-    /// The name of the TXT record that publishes it (RFC 6376 §3.6.2.1).
+    /// The name of the TXT record that publishes the public key (RFC 6376 §3.6.2.1).
     package var recordName: String { "\(selector)._domainkey.\(domain)" }
 }
 

@@ -5,7 +5,7 @@ package struct KeyRecord: Hashable, Sendable {
     /// The result of comparing this record with what is published in the DNS.
     package enum Publication: Hashable, Sendable {
         case published
-        /// With `t=y`: receivers treat the mail as unsigned.
+        /// The key is published with the testing flag `t=y`, so receivers treat the mail as unsigned.
         case testing
         case missing
         case revoked
@@ -13,7 +13,7 @@ package struct KeyRecord: Hashable, Sendable {
         case wrong(String)
     }
 
-    /// `v=DKIM1; k=rsa; p=…`, in one piece.
+    /// The record's value, such as `v=DKIM1; k=rsa; p=…`, not split into TXT strings.
     package let text: String
 
     package init(text: String) { self.text = text }

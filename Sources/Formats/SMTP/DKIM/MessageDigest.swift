@@ -42,7 +42,7 @@ package struct MessageDigest: Sendable {
         wire[start...].withUnsafeBytes { body?.append($0) }
     }
 
-    /// Stores the last piece, usually the whole message, so that `end` hashes it. `end` can run on another thread.
+    /// Stores the last piece, usually the whole message, and leaves hashing it to `end`, which can run on another thread.
     package mutating func appendLast(_ wire: [UInt8]) { last = wire }
 
     /// Whether there is a key for the message that starts with this dot-stuffed header.
@@ -63,7 +63,7 @@ package struct MessageDigest: Sendable {
         if keys?.isEmpty == false, ambiguity == nil { body = BodyHash() }
     }
 
-    /// Call it after the last piece.
+    /// Completes the digest after the last piece, and decides whether the message can be signed.
     ///
     /// - Parameter prefix: The fields that are prepended to the content. The signature covers them too.
     package consuming func end(behind prefix: [UInt8]) -> Outcome {

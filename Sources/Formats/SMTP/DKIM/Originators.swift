@@ -6,7 +6,7 @@ package struct Originators: Hashable, Sendable {
     /// The addresses with a domain in all From fields. Their syntax is not validated.
     package let authors: [Address]
     package let senders: [Address]
-    /// Why the header does not identify its author, which also rules out a signature; nil if it does.
+    /// Why the author cannot be identified from the header, which prevents signing; nil if the author is clear.
     package let ambiguity: String?
 
     /// - Parameter content: Dot-stuffed, and including the whole header.

@@ -12,7 +12,7 @@ struct RelaxedBody: Hashable, Sendable {
     private var lineEnds = 0
     private var isEmpty = true
 
-    /// Passes the output that later input cannot change to `sink`. A long run of empty lines is passed in several pieces.
+    /// Converts a piece and passes the output to `sink`, except what later input may change. `sink` may be called several times.
     mutating func append(_ wire: UnsafeRawBufferPointer, to sink: Sink) {
         withUnsafeTemporaryAllocation(byteCount: 4096, alignment: 1) { room in
             var output = Output(room: room)
@@ -45,7 +45,7 @@ struct RelaxedBody: Hashable, Sendable {
         return end
     }
 
-    /// The body has ended; its last line gets a line end if it had none.
+    /// Ends the body, adding a line ending to the last line if it has none.
     mutating func finish(to sink: Sink) {
         withUnsafeTemporaryAllocation(byteCount: 16, alignment: 1) { room in
             var output = Output(room: room)
@@ -106,7 +106,7 @@ struct RelaxedBody: Hashable, Sendable {
             count += 1
         }
 
-        /// A long run is passed on without a copy.
+        /// Appends a run of bytes. A long run goes straight to `sink`, without being copied into the buffer.
         mutating func put(_ run: UnsafeRawBufferPointer, _ sink: Sink) {
             guard run.count <= min(256, room.count - count) else {
                 flush(sink)

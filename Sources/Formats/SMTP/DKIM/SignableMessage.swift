@@ -3,7 +3,7 @@ package import Primitives
 /// A message that is ready to be signed. Signing is too slow for the event loop.
 package struct SignableMessage: Sendable {
     let keys: [DomainKey]
-    /// In the order in which they appear in the message.
+    /// The header fields to sign, in the order in which they appear in the message.
     let fields: [SignedHeader.Field]
     let body: BodyHash
 
@@ -28,8 +28,8 @@ package struct SignableMessage: Sendable {
         for (kind, name) in SignedFields.all.enumerated() where !key.unsignedFields.contains(name.description) {
             let present = fields.reversed().filter { $0.kind == kind }
             guard !present.isEmpty || kind < SignedFields.always.count else { continue }
-            // Do not oversign Feedback-ID, because providers add their own. Amazon SES replaces it, so do not sign it at all if
-            // the key leaves Message-ID unsigned, as keys for SES do.
+            // Do not oversign Feedback-ID, because providers add their own. Amazon SES even replaces it, so leave it unsigned if
+            // the key appears to be for SES, that is, if the key leaves Message-ID unsigned.
             let isFeedbackID = kind == SignedFields.feedbackID
             if isFeedbackID, key.unsignedFields.contains("message-id") { continue }
             names += Array(repeating: name, count: present.count + (isFeedbackID ? 0 : 1))

@@ -1,11 +1,11 @@
 /// Which header fields a signature covers (RFC 6376 §5.4.1, and what mailbox providers ask of list mail, RFC 8058 §4).
 ///
-/// Each name is listed once more than it occurs ('oversigning'). A field that is added in transit, which some programs
-/// would show instead of the signed one, then breaks the signature (§8.15).
+/// The signature lists each name once more than it occurs ('oversigning'), so that adding such a field in transit breaks the
+/// signature. Otherwise some programs would show the added field instead of the signed one (§8.15).
 package enum SignedFields {
     /// Fields that are signed even if the message lacks them, so that they cannot be added later.
     static let always: [StaticString] = ["from", "reply-to", "subject", "to", "cc"]
-    /// Listed only if the message has the field, because forwarders and upstreams add these to mail that lacks them.
+    /// Fields that are signed only if present, because forwarders and upstreams add them to mail that lacks them.
     static let whenPresent: [StaticString] = [
         "sender", "date", "message-id", "mime-version", "content-type", "content-transfer-encoding", "in-reply-to",
         "references", "resent-date", "resent-from", "resent-sender", "resent-to", "resent-cc", "resent-message-id",
@@ -17,7 +17,7 @@ package enum SignedFields {
     static let sender = always.count
     static let feedbackID = all.count - 1
 
-    /// In lower case.
+    /// The names in `all` as strings, in lower case.
     package static let names = all.map(\.description)
 
     static func index(of name: Slice<UnsafeRawBufferPointer>) -> Int? {

@@ -25,7 +25,7 @@ package final class SigningKey: @unchecked Sendable {
     package let publicKey: [UInt8]
     private let key: OpaquePointer
 
-    /// - Parameter pem: As `baton dkim keygen`, `openssl genpkey` and `opendkim-genkey` write it.
+    /// - Parameter pem: A private key in PEM, as written by `baton dkim keygen`, `openssl genpkey` or `opendkim-genkey`.
     package convenience init(pem: [UInt8]) throws(Refusal) {
         defer { ERR_clear_error() }
         guard let memory = BIO_new_mem_buf(pem, Int32(clamping: pem.count)) else {
@@ -115,7 +115,7 @@ package final class SigningKey: @unchecked Sendable {
         return EVP_DigestVerify(context, signature, signature.count, message, message.count) == 1
     }
 
-    /// For RSA the whole `SubjectPublicKeyInfo`, as is customary; for Ed25519 the raw 32 bytes (RFC 8463 §4).
+    /// The public key: for RSA the whole `SubjectPublicKeyInfo`, as is customary; for Ed25519 the raw 32 bytes (RFC 8463 §4).
     private static func publicKey(of key: OpaquePointer, _ kind: Kind) -> [UInt8] {
         if kind == .ed25519 {
             var bytes = [UInt8](repeating: 0, count: 32)

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// `v=DKIM1; k=rsa; p=…` (RFC 6376 §3.2), also used by DMARC, MTA-STS and TLS-RPT. White space is ignored.
+/// A tag list such as `v=DKIM1; k=rsa; p=…` (RFC 6376 §3.2), also used by DMARC, MTA-STS and TLS-RPT. White space is ignored.
 package struct TagList {
     private var values: [String: String] = [:]
 

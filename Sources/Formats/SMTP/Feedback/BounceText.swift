@@ -5,7 +5,7 @@ struct BounceText {
     /// The returned message, if the text includes it.
     private(set) var original: [UInt8] = []
 
-    /// Bytes that are examined: enough for the explanation and the header of the returned message.
+    /// The number of bytes that are examined: enough for the explanation and the header of the returned message.
     private static let limit = 64 << 10
     /// Fields that mark the start of the returned header. `From`, `To` and `Subject` do not, as explanations also use them.
     private static let traceFields = [
@@ -59,7 +59,7 @@ struct BounceText {
         return part.type == "text/html" ? withoutTags(text) : text
     }
 
-    /// Text that cannot be converted gets U+FFFD for its invalid bytes.
+    /// Converts up to `limit` bytes to UTF-8. If the conversion fails, invalid bytes become U+FFFD.
     private static func utf8(_ content: ArraySlice<UInt8>, charset: String) -> [UInt8] {
         let end = content.count > limit ? content.prefix(limit).lastIndex(of: 0x0a) : nil
         let text = Array(end.map { content[..<$0] } ?? content.prefix(limit))

@@ -2,12 +2,12 @@ internal import Primitives
 
 /// A bounce or delay warning without a delivery-status part, as Exim, qmail, Yahoo and many gateways send them.
 ///
-/// No standard describes these, so only addresses and quoted SMTP replies are extracted. The rest is quoted to the
-/// sender.
+/// No standard describes these, so only addresses and quoted SMTP replies are extracted. The explanation is quoted in Baton's own
+/// notification to the sender.
 package struct PlainBounce: Hashable, Sendable {
-    /// The outcome and the first quoted reply, without an address.
+    /// The result for the bounce as a whole: its outcome and the first SMTP reply that it quotes. It has no address.
     package private(set) var summary = ReceivedReport.Recipient()
-    /// The addresses that it mentions, each with its own reply. They need not be recipients of the message.
+    /// The addresses that the bounce mentions, each with its own reply. They are not necessarily recipients of the message.
     package private(set) var mentioned: [ReceivedReport.Recipient] = []
     /// The explanation without the returned message, truncated to `quoteLimit` bytes.
     package let quote: String

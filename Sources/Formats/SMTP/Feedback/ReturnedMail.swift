@@ -57,7 +57,7 @@ enum ReturnedMail {
         "is delayed", "will be retried", "will retry", "will keep trying", "attempts will continue",
         "do not need to resend",
     ]
-    /// These override `delayPhrases`, which also match the temporary error that an expired message's final bounce quotes.
+    /// Phrases of a final bounce. They override `delayPhrases`, because a bounce after expiry often quotes a temporary error.
     private static let finalPhrases = ["this is a permanent", "failed permanently", "given up"]
 }
 

@@ -20,7 +20,7 @@ package struct SpokenReply: Hashable, Sendable {
         text = Array(rest)
     }
 
-    /// The queue id in an upstream's 250 reply, given without its codes; nil if it has none.
+    /// The queue id in an upstream's 250 reply, which is passed without its codes; nil if it has no id.
     ///
     /// | reply | from |
     /// | --- | --- |

@@ -24,7 +24,7 @@ package enum Base64 {
         return String(decoding: text, as: UTF8.self)
     }
 
-    /// Nil unless `encodeForURL` gives exactly this text.
+    /// Decodes URL-safe base64. Nil unless the text is exactly what `encodeForURL` produces for the result.
     package static func decode(fromURL text: String) -> [UInt8]? {
         let standard: [UInt8] = text.utf8.map { $0 == 0x2d ? 0x2b : $0 == 0x5f ? 0x2f : $0 }
         let bytes = decode(standard + repeatElement(0x3d, count: (4 - standard.count % 4) % 4))

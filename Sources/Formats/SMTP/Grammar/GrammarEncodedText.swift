@@ -36,8 +36,8 @@ package enum XText {
     private static func digit(_ byte: UInt8) -> UInt8? { byte < 0x61 ? hexadecimalValue(byte) : nil }
 }
 
-/// The `utf-8-addr-unitext` encoding: UTF-8 in which any character may be written like `\x{E4}`, and the ASCII
-/// characters that `xtext` escapes must be (RFC 6533 §3).
+/// The `utf-8-addr-unitext` encoding (RFC 6533 §3): UTF-8 in which any character may be escaped like `\x{E4}`. The ASCII characters
+/// that `xtext` escapes must be escaped in this way.
 enum UniText {
     /// Nil if the text is malformed, in which case callers pass it on unchanged.
     static func decode(_ text: some Collection<UInt8>) -> [UInt8]? {

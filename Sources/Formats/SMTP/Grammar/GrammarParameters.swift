@@ -50,7 +50,7 @@ struct ParameterScanner {
         range.count == word.utf8CodeUnitCount && hasWord(word, in: line, at: range.lowerBound)
     }
 
-    /// 1 to 20 digits (RFC 1870 §4); saturates at the largest number. Nil for anything else.
+    /// Parses 1 to 20 digits (RFC 1870 §4); nil for anything else. A number that overflows becomes `UInt64.max`.
     func decimal(_ range: Range<Int>) -> UInt64? {
         guard range.count <= 20 else { return nil }
         var value: UInt64 = 0

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// Why a path is invalid. `text` is worded for the user whose program sent it.
+/// Why a path is invalid. `text` explains the error to the user of the SMTP client.
 package enum PathError: Error, Hashable, Sendable {
     case missingOpeningBracket, missingClosingBracket, trailingText, nullPath
     case badSourceRoute
@@ -44,7 +44,7 @@ struct PathScanner {
     struct Mailbox {
         /// Without brackets and source route.
         var range: Range<Int>
-        /// The position of the `@`, or the end of an address without a domain (`postmaster`, or any if `isLenient`).
+        /// The position of the `@`, or the address's end if it has no domain (allowed for `postmaster`, and with `isLenient`).
         var at: Int
         var isInternationalized: Bool
     }
@@ -124,8 +124,8 @@ struct PathScanner {
     private var peek: UInt8? { position < line.count ? line[position] : nil }
     private var isAtEnd: Bool { peek.map { $0 == 0x3e || $0 == 0x20 } ?? true }
 
-    /// Skips a display name, as in `Ann Smith <ann@example.com>`; false if there is none. A `<` after an `@` and not
-    /// directly after a space belongs to a parameter, and is ignored.
+    /// Skips a display name, as in `Ann Smith <ann@example.com>`; false if there is none. After an `@`, a `<` starts the address
+    /// only if a space precedes it. Otherwise it is part of an ESMTP parameter, such as `AUTH=<>`.
     private mutating func skipName() -> Bool {
         var isQuoted = false
         var hasAt = false

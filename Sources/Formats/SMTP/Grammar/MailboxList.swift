@@ -10,7 +10,7 @@ package enum MailboxList {
         var brackets: Range<Int>?
     }
 
-    /// In lower case.
+    /// The names of the header fields that hold addresses, in lower case.
     static let fieldNames: Set<String> = [
         "from", "sender", "reply-to", "to", "cc", "bcc", "resent-from", "resent-sender", "resent-to", "resent-cc",
         "resent-bcc",
@@ -106,7 +106,7 @@ package enum MailboxList {
 }
 
 extension [UInt8] {
-    /// A copy with these ranges, which are ascending and disjoint, replaced.
+    /// A copy with each range replaced by its text. The ranges must be ascending and disjoint.
     func applying(_ edits: [(range: Range<Int>, text: [UInt8])]) -> [UInt8] {
         var result: [UInt8] = []
         var position = 0

@@ -25,10 +25,10 @@ package struct HeaderEditor: Sendable {
         (self.keepsOneSignature, self.replacedFields) = (keepsOneSignature, replacedFields)
     }
 
-    /// The most bytes by which a message grows.
+    /// The maximum number of bytes that editing adds to a message.
     package var growth: Int { defaults.reduce(0) { $0 + $1.field.count } }
 
-    /// Returns nothing until the header is complete.
+    /// Consumes a piece of the message, and returns the output for it. The output is empty until the header is complete.
     package mutating func append(_ wire: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         buffer?.append(contentsOf: wire)
         guard let buffer else { return wire }
@@ -40,7 +40,7 @@ package struct HeaderEditor: Sendable {
         return buffer.count < Self.limit ? [] : edited(upTo: lastField)
     }
 
-    /// Returns what is still buffered, which is the whole of a message without a body.
+    /// Returns the output that is still buffered. For a message without a body, that is the whole message.
     package mutating func finish() -> ArraySlice<UInt8> { edited(upTo: buffer?.count ?? 0) }
 
     private mutating func edited(upTo end: Int) -> ArraySlice<UInt8> {

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// A copy of the header of a message in wire form, and functions that find and remove fields in such a message.
 package struct HeaderSection: Hashable, Sendable {
-    /// Without dot-stuffing and without the empty line that ends it; whole lines, each with its CRLF.
+    /// The header's complete lines, each with its CRLF, without dot-stuffing and without the empty line after them.
     package let bytes: [UInt8]
     package let isCut: Bool
 

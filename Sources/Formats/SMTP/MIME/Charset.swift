@@ -10,7 +10,7 @@ package enum Charset {
 
     /// Nil if the charset is not supported, or the bytes are not valid in it.
     package static func utf8(_ bytes: [UInt8], from charset: String) -> [UInt8]? {
-        // Reject long names before lowercasing, as this runs for every field. No charset name exceeds 40 (RFC 2978 §2.3).
+        // This runs for every field, so reject long names before lowercasing. A name has at most 40 characters (RFC 2978 §2.3).
         guard charset.utf8.count <= 40 else { return nil }
         return switch charset.lowercased() {
         case "utf-8", "us-ascii": String(validating: bytes, as: UTF8.self) == nil ? nil : bytes
@@ -22,7 +22,7 @@ package enum Charset {
         }
     }
 
-    /// Text labelled Latin-1 is usually in its superset Windows-1252.
+    /// Converts Latin-1 to UTF-8. Text labelled Latin-1 is usually in the superset Windows-1252, so that is tried first.
     package static func utf8(fromLatin1 bytes: [UInt8]) -> [UInt8] {
         convert(bytes, from: "windows-1252") ?? bytes.flatMap { Unicode.Scalar($0).utf8 }
     }

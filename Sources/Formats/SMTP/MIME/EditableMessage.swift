@@ -10,7 +10,7 @@ package struct EditableMessage {
         fileprivate let part: MessageParts.Part
 
         package var isHTML: Bool { part.type == "text/html" }
-        /// In lower case; empty if the part names none.
+        /// The part's charset in lower case; empty if it declares none.
         package var charset: String { part.charset.lowercased() }
         fileprivate var encoding: String { part.fields.value("content-transfer-encoding")?.lowercased() ?? "7bit" }
 
@@ -34,7 +34,7 @@ package struct EditableMessage {
 
     /// The editable bodies. Excludes attachments, attached messages, and text in a charset that is not a superset of ASCII.
     package let bodies: [Body]
-    /// Whether it is signed or encrypted (DKIM, S/MIME, OpenPGP), so that any change would damage it.
+    /// Whether the message is signed or encrypted (DKIM, S/MIME, OpenPGP), so that any change would damage it.
     package let isProtected: Bool
     private let message: RawMessage
     private let header: HeaderFields

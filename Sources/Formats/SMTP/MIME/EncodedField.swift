@@ -1,9 +1,9 @@
 internal import Primitives
 
-/// Converts a header field to ASCII: text to encoded words (RFC 2047 §5), MIME parameters to percent encoding
-/// (RFC 2231 §4), and the domains of addresses to A-labels. What has no ASCII form is kept.
+/// Converts a header field to ASCII: text to encoded words (RFC 2047 §5), MIME parameters to percent encoding (RFC 2231 §4), and
+/// the domains of addresses to A-labels. Anything that cannot be converted is left unchanged.
 package struct EncodedField {
-    /// What is encoded.
+    /// Which parts of the field are encoded.
     package enum Scope {
         case text
         /// Also addresses with a non-ASCII local part, which become the names of empty groups (RFC 6857 §3.1.8).
@@ -21,7 +21,7 @@ package struct EncodedField {
     private static let wordLength = 39
     /// Longer words must be encoded. The limit leaves room on the line for the field's name.
     private static let longestPlainWord = 900
-    /// Each section of an encoded parameter repeats its name, so a long name would multiply the field's size.
+    /// The length limit for an encoded parameter's name. Each section repeats the name, so a long one would inflate the field.
     private static let longestParameterName = 64
 
     package private(set) var bytes: [UInt8]
@@ -84,7 +84,7 @@ package struct EncodedField {
 
     // MARK: Field syntax
 
-    /// Encodes from the first word that needs it to the last: white space between encoded words would be lost (§6.2).
+    /// Encodes everything from the first to the last word that needs it, as decoders drop white space between encoded words (§6.2).
     private mutating func writeText(_ range: Range<Int>) {
         guard range.contains(where: needsEncoding) else { return copy(range) }
         // Existing encoded words join the encoded range too, or the white space next to them would be lost.

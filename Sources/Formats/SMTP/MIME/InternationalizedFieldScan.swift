@@ -3,11 +3,11 @@ internal import Primitives
 /// Detects a non-ASCII header field at any level of the MIME structure. Such a message needs SMTPUTF8 and no other does,
 /// whatever the client declared (RFC 6531 §3.2, §3.4).
 ///
-/// It runs on every message while that arrives, so it uses neither `HeaderReader` nor `MIMEWalker` and tracks no boundaries.
-/// After any line that starts with `--` it looks for `Content-` fields, the only ones with a meaning in a part (RFC 2045 §9).
-/// In a body it therefore examines only the start of each line.
+/// It runs on every message as it arrives, so it uses neither `HeaderReader` nor `MIMEWalker` and tracks no MIME boundaries. After
+/// any line that starts with `--` it looks for `Content-` fields, the only ones with a meaning in a part (RFC 2045 §9). In a body
+/// it therefore examines only the start of each line.
 struct InternationalizedFieldScan: Sendable {
-    /// The bytes kept of a line that spans two reads. This exceeds the longest valid line.
+    /// How many bytes are buffered of a line that spans two reads. The limit exceeds the longest valid line.
     private static let maximumKept = 1024
 
     private enum Section { case header, part, text }
@@ -16,7 +16,7 @@ struct InternationalizedFieldScan: Sendable {
     /// A non-ASCII field was found that is not valid UTF-8.
     private(set) var hasFoundLegacyText = false
     private var section = Section.header
-    /// The current part is an attached message, so another header follows its own.
+    /// The current part is an attached message, so that message's header follows the part's header.
     private var holdsMessage = false
     /// The current field is one that is checked, so its continuation lines are too.
     private var isField = false

@@ -15,7 +15,7 @@ struct MIMEWalker<Context> {
     /// The start of the next line to read.
     var position: Int
     private let strictness: Strictness
-    /// Innermost last.
+    /// The open multiparts, innermost last.
     private var multiparts: [(delimiter: [UInt8], context: Context)] = []
 
     init(_ message: RawMessage, at position: Int, _ strictness: Strictness) {
@@ -28,7 +28,7 @@ struct MIMEWalker<Context> {
 
     var isAtDelimiter: Bool { delimiter(RawLine(message, at: position)) != nil }
 
-    /// Starts a multipart whose body begins at `position`. `readDelimiter` returns the context for each of its parts.
+    /// Starts a multipart whose body begins at `position`. `readDelimiter` returns `context` for each of its parts.
     mutating func open(boundary: String, _ context: Context) {
         multiparts.append((Array("--\(boundary)".utf8), context))
     }
@@ -73,7 +73,7 @@ struct MIMEWalker<Context> {
 }
 
 extension ArraySlice<UInt8> {
-    /// Whether this line closes the multipart, or only starts its next part; nil if it does neither (RFC 2046 §5.1.1).
+    /// True if this line closes the multipart, false if it starts the next part, and nil if it is no delimiter (RFC 2046 §5.1.1).
     func closes(delimiter: [UInt8]) -> Bool? {
         guard starts(with: delimiter) else { return nil }
         let rest = dropFirst(delimiter.count)

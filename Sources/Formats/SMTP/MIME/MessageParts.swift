@@ -12,7 +12,7 @@ struct MessageParts {
 
     static let maximumParts = 32
     static let maximumDepth = 4
-    /// The limit for leaves and multiparts together. Empty multiparts would escape a limit on leaves alone.
+    /// The limit for leaves and multiparts together. A limit on leaves alone would allow any number of empty multiparts.
     private static let maximumEntities = 256
 
     private(set) var parts: [Part] = []

@@ -5,7 +5,7 @@ package struct MessageText {
     /// Where its header, including the empty line, and its encoded body are in the message.
     package let header: Range<Int>
     package let body: Range<Int>
-    /// Decoded to UTF-8; nil if the charset is unknown or does not fit the bytes.
+    /// The content as UTF-8; nil if the charset is unknown or the bytes are not valid in it.
     package let text: [UInt8]?
 
     /// Searches the first `MessageParts.maximumParts` parts, in order.

@@ -1,7 +1,7 @@
 /// The header of a message or of a MIME part, as it passes through a `TransferEncoder`.
 ///
-/// It does not use `HeaderReader` to split the header, because it never holds the whole header. It writes each field as soon
-/// as the field ends, except the fields that a new transfer encoding would replace and the fields after those.
+/// It does not use `HeaderReader` to split the header, because it never holds the whole header. It writes each field as soon as it
+/// ends, but buffers from the first field that a new transfer encoding would replace.
 struct PartHeader: Sendable {
     /// The limit in bytes for each buffer of fields. Anything beyond it is written unchanged.
     private static let maximumField = 64 << 10
@@ -120,7 +120,7 @@ struct PartHeader: Sendable {
         field = []
     }
 
-    /// A multipart without a boundary has no parts.
+    /// Whether the current `Content-Type` field declares a multipart without a boundary, which therefore has no parts.
     private var isBoundaryMissing: Bool {
         let type = ContentType(HeaderFields(field, in: 0..<field.count).value("content-type"))
         return type.type.hasPrefix("multipart/") && type.parameter("boundary")?.isEmpty != false

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// Converts a message in wire form to 7 bits, piece by piece.
 package struct SevenBitContent: Sendable {
-    /// The bytes of a part that may be buffered to decide whether it must be encoded.
+    /// How many bytes of a part may be buffered to decide whether the part must be encoded.
     package static let window = TransferEncoder.defaultWindow
 
     private var encoder: TransferEncoder

@@ -4,8 +4,8 @@ internal import Glibc
 /// Re-encodes the MIME parts of a message that cannot be sent in their original transfer encoding (RFC 2045 §6). All other
 /// bytes are unchanged. A composite part is never encoded itself (§6.4); the parts inside it are.
 ///
-/// It does not use `MIMEWalker` because it converts a message in one pass, while that is received or sent. Memory is bounded for
-/// any input: it buffers only the last fields of a header, and the start of a part, which shows whether the part must change.
+/// It does not use `MIMEWalker` because it converts a message in one pass, as the message is received or sent. Memory is bounded
+/// for any input: it buffers only the last fields of a header, and the start of a part, which shows whether the part must change.
 package struct TransferEncoder: Sendable {
     package enum Purpose: Hashable, Sendable {
         /// For a message received with `BODY=BINARYMIME` (RFC 3030 §3): `binary` parts become base64. Parts with any
@@ -13,15 +13,15 @@ package struct TransferEncoder: Sendable {
         case text
         /// For a server without 8BITMIME or SMTPUTF8: converts everything possible to 7 bits, even if that breaks a signature.
         case sevenBit
-        /// Before DKIM signing (RFC 6376 §5.3): like `sevenBit`, but keeps author-signed parts and non-ASCII local parts.
+        /// Before DKIM signing (RFC 6376 §5.3): like `sevenBit`, but leaves `multipart/signed` and non-ASCII local parts unchanged.
         case signing
     }
 
     /// Multiparts that are nested more deeply are left unchanged.
     static let maximumDepth = 32
-    /// The bytes of a part that are buffered to decide whether it must be encoded.
+    /// How many bytes of a part are buffered to decide whether the part must be encoded.
     package static let defaultWindow = 64 << 10
-    /// The bytes of one line that are buffered. This exceeds the longest valid text line.
+    /// How many bytes of one line are buffered. The limit exceeds the longest valid text line.
     private static let maximumLine = 2048
     /// The longest delimiter line: `--`, 70 characters, `--`, and white space that gateways add (RFC 2046 §5.1.1).
     private static let maximumDelimiter = 256
@@ -159,7 +159,7 @@ package struct TransferEncoder: Sendable {
             if isEightBit(bytes) {
                 encode(&output)
             } else if waiting.count > window {
-                // The buffer is full, and 8-bit bytes may still follow. Trust a 7-bit label unless the output must be 7-bit.
+                // The buffer is full, and 8-bit bytes may follow. Keep a part labelled 7-bit, unless the output must be 7-bit.
                 if purpose == .sevenBit || header.isEightBit { encode(&output) } else { keep(&output) }
             }
         case .encoded where isEightBit(bytes):
@@ -255,7 +255,7 @@ package struct TransferEncoder: Sendable {
         purpose == .signing && type.type == "multipart/signed"
     }
 
-    /// Writes the header of a multipart or attached message, whose encoding follows from its parts' (RFC 2045 §6.4).
+    /// Writes the header of a multipart or attached message, whose encoding label depends on its parts (RFC 2045 §6.4).
     private mutating func endComposite(_ output: inout [UInt8]) {
         correctEncoding()
         endKept(.kept, &output)

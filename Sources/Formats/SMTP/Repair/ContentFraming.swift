@@ -7,8 +7,8 @@ package enum ContentFraming: Hashable, Sendable {
 
     /// Recovers the client's message from what `ContentCollector` kept.
     ///
-    /// Clients disagree on a dot after a bare LF: Python's smtplib doubles it, and curl does not. Doubled dots there are
-    /// taken as stuffed unless a single dot, or the declared size, shows that the client does not stuff them.
+    /// Clients disagree on a dot after a bare LF: Python's smtplib doubles it, and curl does not. Such a doubled dot counts as
+    /// dot-stuffing, unless a single dot or the declared size shows that this client does not double them.
     package func unstuffed(_ wire: RawMessage) -> RawMessage {
         var end = wire.count
         var afterBareLF = false

@@ -7,9 +7,9 @@
 package struct MessageRepair {
     /// Default values for a missing From field and for addresses without a domain.
     package struct Defaults: Sendable {
-        /// Appended to addresses without a domain; empty to leave them.
+        /// The domain to append to addresses that have none; empty to leave them unchanged.
         let domain: String
-        /// For a missing From field; nil to add none.
+        /// The address to add as `From` if that field is missing; nil to add none.
         let author: Address?
         let authorName: String
 
@@ -40,8 +40,8 @@ package struct MessageRepair {
         var isEncoded: Bool { !["7bit", "8bit", "binary", ""].contains(encoding ?? "") }
     }
 
-    /// The size limit for parsing and re-encoding a field, which takes many times its size in memory and can enlarge it greatly.
-    /// Larger fields are only folded, as are all fields once their total output has used up `fieldBudget`.
+    /// The size limit for a field that is parsed and re-encoded, which takes many times its size in memory and can greatly enlarge
+    /// it. Larger fields are only folded. Once the edited fields have used up `fieldBudget`, all later ones are only folded too.
     private static let largestEditedField = 256 << 10
     private var fieldBudget = ContentCollector.maximumHeader
 
@@ -71,7 +71,7 @@ package struct MessageRepair {
         }
     }
 
-    /// The length of what precedes the header in a file: a byte order mark, and the separator lines of an mbox.
+    /// The offset of the header, after any byte order mark and mbox separator lines, as a message read from a file may have.
     package static func headerOffset(in message: RawMessage) -> Int {
         var start = message[0..<3] == [0xef, 0xbb, 0xbf] ? 3 : 0
         while RawField(message, at: start) == nil {

@@ -4,9 +4,9 @@ struct RawBody {
         case encodeQuotedPrintable, encodeBase64, encodeTextAsBase64
         /// The body is already encoded, so its lines can be divided without loss.
         case wrapQuotedPrintable, wrapBase64
-        /// For bodies that need no encoding, or may not have one (RFC 2045 §6.4), such as a multipart's preamble.
+        /// Folds long lines. For bodies that need no encoding or must not have one (RFC 2045 §6.4), such as a multipart's preamble.
         case fold
-        /// For parts that were not parsed, which folding would damage: defects stay, and cause a rejection.
+        /// Repairs nothing, so any defect causes a rejection. For parts that were not parsed, which folding would damage.
         case keep
 
         var newEncoding: String? {

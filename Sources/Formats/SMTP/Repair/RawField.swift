@@ -27,7 +27,7 @@ struct RawField {
         }
     }
 
-    /// Replaces NUL and a lone CR by a space. As a line break, a CR in user input such as a subject could inject fields.
+    /// Replaces NUL and a lone CR by a space. Treating the CR as a line break would let user input such as a subject inject fields.
     private static func withoutControl(_ byte: UInt8) -> UInt8 { byte == 0 || byte == 0x0d ? 0x20 : byte }
 
     private var value: ArraySlice<UInt8> { bytes[colon + 1..<bytes.count - 2] }
@@ -42,7 +42,7 @@ struct RawField {
     /// The field with no line longer than SMTP allows. Overlong words are split by spaces.
     var shortened: [UInt8] { FoldedField.shortened(bytes) }
 
-    /// Like `shortened`, but overlong words are encoded, which preserves them.
+    /// Like `shortened`, but overlong words become encoded words, so that no spaces are inserted into their text.
     var folded: [UInt8] {
         guard bytes.count > ContentCollector.maximumLine,
             RawLine.all(RawMessage(bytes), in: bytes.indices).contains(where: \.isDefective)
@@ -64,7 +64,7 @@ struct RawField {
         bytes = EncodedField(name, Array(field)).bytes
     }
 
-    /// Mostly valid UTF-8 is probably a text that was truncated inside a character. Anything else is read as Latin-1.
+    /// Converts text in an unknown charset. Mostly valid UTF-8 was probably cut inside a character; other text is read as Latin-1.
     private static func guessedUTF8(_ bytes: [UInt8]) -> [UInt8] {
         let text = String(decoding: bytes, as: UTF8.self)
         let nonASCII = text.unicodeScalars.filter { !$0.isASCII }
@@ -72,7 +72,7 @@ struct RawField {
         return 2 * invalid <= nonASCII.count ? Array(text.utf8) : Charset.utf8(fromLatin1: bytes)
     }
 
-    /// Appends the domain to addresses that have none, and the author to a From field that is only a name.
+    /// Appends the default domain to addresses that have none, and the default author's address to a From field with only a name.
     mutating func completeAddresses(_ defaults: MessageRepair.Defaults) {
         guard MailboxList.fieldNames.contains(name) else { return }
         let entries = MailboxList.entries(in: value)
@@ -93,7 +93,7 @@ struct RawField {
         guard word.allSatisfy({ $0 < 0x80 && (isAtomText($0) || $0 == 0x2e) }), !word.starts(with: "=?".utf8) else {
             return false
         }
-        // Not an address if it is capitalized and precedes a bracketed one, like `Doe` in `Doe, John <john@example.com>`.
+        // A capitalized word before a bracketed address is part of a name, like `Doe` in `Doe, John <john@example.com>`.
         return entry.brackets != nil || next?.brackets == nil || lowercased(word[0]) == word[0]
     }
 }

@@ -3,7 +3,7 @@ struct RawLine {
     /// Without the line ending.
     let text: Range<Int>
     let next: Int
-    /// It contains a NUL or a lone CR, or is longer than SMTP allows.
+    /// Whether the line contains a NUL or a lone CR, or is longer than SMTP allows.
     let isDefective: Bool
 
     init(_ message: RawMessage, at start: Int) {

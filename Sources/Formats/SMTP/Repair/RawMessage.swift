@@ -10,8 +10,8 @@ package final class RawMessage {
     var count: Int { ranges.last?.upperBound ?? 0 }
     var indices: Range<Int> { 0..<count }
 
-    /// - Parameter load: Returns the piece with this number; called repeatedly. If it fails, it may return anything, and the
-    ///   caller discards the result of the repair.
+    /// - Parameter load: Returns the piece with this number, and may be called repeatedly for it. If loading fails, `load` may
+    ///   return any bytes, and the caller must discard the result of the repair.
     package init(pieceCount: Int, load: @escaping (Int) -> [UInt8]) {
         self.load = load
         for number in 0..<pieceCount {
@@ -31,7 +31,7 @@ package final class RawMessage {
     /// Nil outside the message.
     subscript(position: Int) -> UInt8? { indices.contains(position) ? piece(from: position).first : nil }
 
-    /// The part of the range that is inside the message. The slice has its own indices.
+    /// The bytes in the range, clamped to the message. The slice's indices are not positions in the message.
     subscript(range: Range<Int>) -> ArraySlice<UInt8> {
         pieces(in: range.clamped(to: indices)).reduce(into: []) { if $0.isEmpty { $0 = $1 } else { $0 += $1 } }
     }

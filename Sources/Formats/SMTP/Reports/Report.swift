@@ -47,7 +47,7 @@ package struct DeliveryReport: Hashable, Sendable {
 
     /// The part of the original message to return. The bytes are dot-stuffed.
     package enum Original: Hashable, Sendable {
-        /// Its header; anything after the first empty line is left out.
+        /// Only the header. Any bytes after the first empty line are left out.
         case header([UInt8])
         case whole([UInt8])
     }
@@ -318,7 +318,7 @@ extension DeliveryReport {
         text.append(wire: part.bytes)
     }
 
-    /// Up to the first empty line.
+    /// The message's header: the bytes before the first empty line.
     private static func header(of message: [UInt8]) -> ArraySlice<UInt8> {
         var start = 0
         while let end = message[start...].firstIndex(of: 0x0a) {

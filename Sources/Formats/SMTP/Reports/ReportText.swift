@@ -10,7 +10,7 @@ struct ReportText {
 
     private(set) var bytes: [UInt8] = []
 
-    /// Writes a line of our own text around an address, or around other untrusted UTF-8.
+    /// Writes a line of Baton's own text, with an address or other untrusted UTF-8 between `before` and `after`.
     mutating func line(_ before: String, _ address: [UInt8] = [], _ after: String = "") {
         var line: [UInt8] = []
         Self.append(before.utf8, keepingUTF8: false, limit: 200, to: &line)
@@ -66,8 +66,8 @@ struct ReportText {
         bytes.append(text: "\r\n")
     }
 
-    /// Appends the piece with `?` for each byte that is not allowed in a message, truncated to `limit` between
-    /// characters.
+    /// Appends the piece, replacing each byte that is not allowed in a message with `?`. The piece is truncated to `limit` bytes,
+    /// at a character boundary.
     static func append(
         _ piece: some Collection<UInt8>, keepingUTF8: Bool, limit: Int, to line: inout [UInt8]
     ) {

@@ -10,7 +10,7 @@ package import Primitives
 /// caller must also check that the peer may send a header, because a header can name any client.
 package enum ProxyHeader: Hashable, Sendable {
 
-    /// The client's end of the connection to the balancer.
+    /// The IP address and port from which the client connected to the load balancer.
     case client(IPAddress, port: UInt16)
     /// The header names no usable client: UNKNOWN in version 1, or a family other than TCP in version 2.
     case unknown
@@ -165,7 +165,7 @@ extension IPAddress {
 }
 
 extension UnsafeRawBufferPointer {
-    /// Whether the two are equal up to the length of the shorter one.
+    /// Whether these bytes and `other` are equal up to the length of the shorter one.
     fileprivate func starts(withPrefixOf other: [UInt8]) -> Bool {
         prefix(other.count).elementsEqual(other.prefix(count))
     }

@@ -2,7 +2,7 @@ internal import Primitives
 
 // Strict parsers for the addresses and ports in version 1 of the PROXY header (`proxy-protocol.txt` §2.1).
 
-/// Four numbers without leading zeros.
+/// Parses an IPv4 address, rejecting numbers with leading zeros.
 func parseIPv4(_ text: Slice<UnsafeRawBufferPointer>) -> UInt32? {
     guard isIPv4(text) else { return nil }
     var address: UInt32 = 0
@@ -40,7 +40,7 @@ func parseIPv6(_ text: Slice<UnsafeRawBufferPointer>) -> (high: UInt64, low: UIn
 
 func parsePort(_ text: Slice<UnsafeRawBufferPointer>) -> UInt16? { decimal(text) }
 
-/// No sign, no leading zero.
+/// Parses a decimal number, rejecting a sign or a leading zero.
 private func decimal(_ text: Slice<UnsafeRawBufferPointer>) -> UInt16? {
     guard let first = text.first, text.count <= 5, first != 0x30 || text.count == 1 else { return nil }
     var value = 0

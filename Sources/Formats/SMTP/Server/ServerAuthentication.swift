@@ -52,7 +52,7 @@ extension ServerSession {
         return reply.code == 421 ? close(reply) : fail(reply)
     }
 
-    /// In bytes: the server's limit, or the logged-in user's if that is lower.
+    /// The message size limit in bytes: the server's, or the logged-in user's if that is lower.
     package var maximumMessageSize: UInt64 {
         min(policy.maximumMessageSize, user?.maximumMessageSize ?? .max)
     }

@@ -29,8 +29,8 @@ extension ServerSession {
         }
     }
 
-    /// Call it after reading any chunk but the last, for which `messageEnded` is called. A refusal fails the message,
-    /// and is also the reply to each of its chunks that follow (RFC 3030 §2).
+    /// Call it after reading each chunk except the last (call `messageEnded` for that one). A `refusal` rejects the message, and is
+    /// also the reply to its remaining chunks (RFC 3030 §2).
     package mutating func chunkEnded(refusal: Reply?) {
         guard case .chunks = stage else { return assertionFailure("no message comes in chunks") }
         stage = .chunks(refusal: refusal)
@@ -41,8 +41,8 @@ extension ServerSession {
         if case .chunks(refusal: nil) = stage { true } else { false }
     }
 
-    /// Discards a rejected chunk. The session closes once such chunks exceed the message size limit in total, or any client could
-    /// keep the server reading for hours.
+    /// Discards a rejected chunk. The session closes once rejected chunks exceed the message size limit in total, because otherwise
+    /// any client could keep the server reading for hours.
     private mutating func skip(_ chunk: Chunk, _ action: Action) -> Action {
         guard case .reply(let reply, _) = action else { return action }
         let (sum, isOverflow) = skipped.addingReportingOverflow(chunk.count)

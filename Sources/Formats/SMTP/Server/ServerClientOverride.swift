@@ -115,7 +115,7 @@ extension ServerCommand {
         return hasArgument
     }
 
-    /// Rejects what xtext can hide but no name may contain: spaces, control characters and invalid UTF-8.
+    /// Whether a decoded xtext value is free of spaces, control characters and invalid UTF-8, which no XCLIENT value may contain.
     private static func isText(_ bytes: [UInt8]) -> Bool {
         bytes.allSatisfy { $0 > 0x20 && $0 != 0x7f } && bytes.withUnsafeBytes { isCleanUTF8($0[...]) }
     }

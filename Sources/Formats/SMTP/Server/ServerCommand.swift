@@ -10,7 +10,7 @@ struct ServerCommand {
         case http
         case unknown
 
-        /// RFC 3207 §4.
+        /// Whether the command is allowed before STARTTLS on a listener that requires TLS (RFC 3207 §4).
         var isAllowedBeforeTLS: Bool {
             switch self {
             case .ehlo, .startTLS, .noop, .quit: true
@@ -19,8 +19,8 @@ struct ServerCommand {
         }
     }
 
-    /// Excludes CRLF. Commands are limited to 512 octets with CRLF (RFC 5321 §4.5.3.1.4), but extensions lengthen MAIL
-    /// and RCPT, and AUTH has its own limit (RFC 4954 §4).
+    /// The length limit for this command, without CRLF. The usual limit is 512 octets with CRLF (RFC 5321 §4.5.3.1.4), but
+    /// extensions lengthen MAIL and RCPT, and AUTH has its own limit (RFC 4954 §4).
     private var maximumLength: Int {
         switch verb {
         case .mail, .rcpt: CommandLineScanner.maximumLength - 2
@@ -176,7 +176,7 @@ extension ServerCommand {
 
     private func refused<Value>(_ reply: Reply) -> Result<Value, Refused> { .failure(Refused(reply: reply)) }
 
-    /// No space may follow the colon (§4.1.1.2), but so many clients send one that all servers accept it.
+    /// Skips spaces after the colon in MAIL and RCPT. They are forbidden (§4.1.1.2), but so common that all servers accept them.
     private func afterSpaces(_ position: Int) -> Int {
         var position = position
         while position < end, line[position] == 0x20 { position += 1 }
@@ -185,7 +185,7 @@ extension ServerCommand {
 }
 
 extension Address {
-    /// `ann` becomes `ann@example.com`, unless the domain is empty.
+    /// Appends `domain` to an address that has none: `ann` becomes `ann@example.com`. An empty `domain` changes nothing.
     fileprivate func completed(by domain: [UInt8]) -> Address {
         guard !hasDomain, !domain.isEmpty else { return self }
         return Address(parsed: bytes + [0x40] + domain)

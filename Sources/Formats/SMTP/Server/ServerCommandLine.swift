@@ -8,7 +8,7 @@ package struct CommandLineScanner: Hashable, Sendable {
     package enum Found: Hashable, Sendable {
         /// A command without its CRLF; the next one begins at `next`.
         case line(Range<Int>, next: Int)
-        /// A line longer than `maximumLength` ended before `next`: `ServerSession.refuse(.overlong)`.
+        /// A line longer than `maximumLength` ended before `next`. Call `ServerSession.refuse(.overlong)`.
         case overlong(next: Int)
         /// The input ends with a bare LF, so the client is probably waiting for a reply and will never send CRLF. Call
         /// `ServerSession.refuse(.bareLineFeed)`, which closes the session.
@@ -20,7 +20,7 @@ package struct CommandLineScanner: Hashable, Sendable {
     /// The line limit, including CRLF. Our extensions add less than 100 octets to MAIL's 512 (RFC 5321 §4.5.3.1.4); the rest is a
     /// margin for clients that exceed the limit.
     package static let maximumLength = 2048
-    /// The limit where AUTH is offered, for that command and for each SASL response (RFC 4954 §4).
+    /// The line limit on listeners that offer AUTH. It applies to that command and to each SASL response (RFC 4954 §4).
     package static let maximumAuthenticationLength = 12_288
 
     private let maximumLength: Int

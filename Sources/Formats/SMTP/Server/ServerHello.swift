@@ -58,7 +58,7 @@ extension ServerSession {
         guard policy.offersStartTLS else { return fail(.notImplemented) }
         guard !client.isTLS else { return fail(.alreadyTLS) }
         guard !command.hasArgument else { return fail(.takesNoArgument) }
-        // No EHLO is needed first: the `gsasl` command sends none, and the handshake discards it anyway (RFC 3207 §4.2).
+        // STARTTLS needs no EHLO first: the `gsasl` client sends none, and starting TLS discards the EHLO anyway (RFC 3207 §4.2).
         if isInTransaction { return fail(.nestedMail) }
         stage = .handshake
         return .startTLS(.readyForTLS)

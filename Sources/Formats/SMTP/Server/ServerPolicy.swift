@@ -4,7 +4,7 @@ package import Primitives
 package struct ServerPolicy: Hashable, Sendable {
     /// Our name in the greeting, the reply to EHLO and `Received`; ASCII.
     package var hostname: [UInt8]
-    /// In bytes, as SIZE counts them (RFC 1870 §3).
+    /// The message size limit in bytes, as SIZE counts them (RFC 1870 §3).
     package var maximumMessageSize: UInt64
     /// Per message. RFC 5321 §4.5.3.1.8 requires at least 100.
     package var maximumRecipients: Int
@@ -22,8 +22,8 @@ package struct ServerPolicy: Hashable, Sendable {
     package var authentication: Authentication?
     /// Whether this client is a proxy that may use XCLIENT to name the real client.
     package var allowsXClient = false
-    /// The lower-case domain that receives reports on our own mail; nil for none. Any client may send to it, but only
-    /// reports.
+    /// The lower-case domain that receives bounces and complaints about mail that Baton relayed; nil for none. Any client may send
+    /// such reports to it, but no other mail.
     package var reportDomain: String?
     /// Whether DSN is offered, with which senders request delivery notifications (RFC 3461).
     package var sendsReports = true
@@ -33,7 +33,7 @@ package struct ServerPolicy: Hashable, Sendable {
     package var hold: HoldLimit?
     /// The recipient limit for mail from the null sender without a login. A genuine report has only one recipient.
     package var maximumNullSenderRecipients: Int
-    /// Whether mail is refused from a client that does not wait for our replies where it must (RFC 5321 §4.3.1).
+    /// Whether mail is rejected from a client that sends commands before it has received the required replies (RFC 5321 §4.3.1).
     package var refusesEarlyTalkers: Bool
     /// The session ends at this many client errors since the last accepted message.
     package var maximumErrors: Int

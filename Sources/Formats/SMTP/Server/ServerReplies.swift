@@ -44,7 +44,7 @@ extension Reply {
     static let malformedPriority = Reply(501, 5, 5, 4, "MT-PRIORITY takes a number from -9 to 9")
     static let malformedHold = Reply(
         501, 5, 5, 4, "Syntax: either HOLDFOR=seconds or HOLDUNTIL=2026-12-24T18:00:00Z")
-    /// The text must begin with the priority that was assigned instead (RFC 6710 §4.1).
+    /// Accepts MAIL but denies the requested priority. The text must begin with the assigned priority (RFC 6710 §4.1).
     static let senderOkWithoutPriority = Reply(250, 2, 3, 6, "0 is the assigned priority: this client may not raise it")
     static let unknownParameter = Reply(555, 5, 5, 4, "Unknown parameter; EHLO lists the supported extensions")
     static let needsSMTPUTF8 = Reply(553, 5, 6, 7, "The address is not ASCII; add SMTPUTF8 to MAIL FROM")

@@ -1,7 +1,7 @@
 internal import Primitives
 
 extension Reply {
-    /// In octets, with code and CRLF (RFC 5321 §4.5.3.1.5).
+    /// The length limit for a reply line in octets, including the code and CRLF (RFC 5321 §4.5.3.1.5).
     private static let maximumLine = 512
     /// The most octets of a reply line that are not text: `250-`, the longest enhanced code (`5.999.999 `) and CRLF.
     private static let overhead = 16

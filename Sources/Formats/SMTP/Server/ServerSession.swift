@@ -71,12 +71,12 @@ package struct ServerSession: ~Copyable, Sendable {
     /// How many more rejections in this transaction do not count as client errors: RCPT and DATA pipelined after a
     /// rejected MAIL, and recipients beyond the limit.
     var uncountedRejections = 0
-    /// The client sent more without waiting for the reply to EHLO, or to any command after HELO. It cannot have seen
-    /// our extensions, and may be another protocol's client that an attacker has tricked into sending SMTP commands.
+    /// The client sent more input without waiting for the reply to EHLO, or to any command after HELO. It cannot have seen the
+    /// offer of PIPELINING, and may be another protocol's client that an attacker has tricked into sending SMTP commands.
     var talksEarly = false
     /// An index of the envelope's recipients for finding duplicates, built once a linear search would be slow.
     var recipientIndex: Set<[UInt8]> = []
-    /// RCPT commands of the open transaction that named a recipient who was already accepted.
+    /// The number of RCPT commands in the open transaction that repeated an already accepted recipient.
     var repeatedRecipients = 0
     private let layout = AddressOnly()
 

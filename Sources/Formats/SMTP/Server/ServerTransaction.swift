@@ -89,7 +89,7 @@ extension ServerSession {
         return .collectMessage(envelope, .startMail)
     }
 
-    /// Like Postfix, Baton lets trusted scripts and devices skip HELO.
+    /// Whether the client must still send HELO or EHLO. Like Postfix, Baton lets trusted scripts and devices skip it.
     private var needsHello: Bool { hello == nil && !(mayRelay && policy.malformed == .repair) }
 
     var isInTransaction: Bool {

@@ -38,7 +38,7 @@ package struct Contact: Hashable, Sendable {
         (self.address, self.added) = (parsed.description, added)
     }
 
-    /// Sets these attributes and keeps the others. An empty value removes one.
+    /// Sets these attributes and keeps the others. An attribute with an empty value is removed.
     package mutating func merge(_ changes: [Attribute]) throws(ContactError) {
         guard changes.count <= Contact.maximumAttributes else { throw Contact.tooLarge }
         var merged = attributes

@@ -88,7 +88,7 @@ package struct FilterMatcher {
         return false
     }
 
-    /// A missing value equals `""`, and passes no other test. Nil if the value has the wrong type for the test.
+    /// Tests a text value; nil if it has the wrong type for the test. A missing value equals `""`, and fails every other test.
     private mutating func holds(_ test: Filter.Test, forTextIn range: Range<Int>) -> Bool? {
         if range.isEmpty { if case .text(.equal, []) = test { return true } else { return false } }
         // Fast path: compare ASCII text for equality in place, without a lower-case copy.

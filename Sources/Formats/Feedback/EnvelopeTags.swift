@@ -12,7 +12,7 @@ package import SMTP
 package struct EnvelopeTags: Sendable {
     package struct Tag: Hashable, Sendable {
         package var message: MessageID
-        /// The index among the message's recipients; nil if the transaction had several, so the bounce must name one.
+        /// The index among the message's recipients; nil if the transaction had several, so the bounce must say which failed.
         package var recipient: Int?
         package var upstream: String
 

@@ -7,8 +7,8 @@ package enum MailgunEvents {
     static let maximumAge = Duration.hours(24)
     private static let key = "baton-id"
 
-    /// A header field with Baton's message id, which Mailgun returns in its events. The application's own fields of
-    /// this name still apply (documentation.mailgun.com, 'Attaching Metadata to Messages').
+    /// A header field with Baton's message id, which Mailgun returns in its events. An `X-Mailgun-Variables` field that the
+    /// application added still applies too (documentation.mailgun.com, 'Attaching Metadata to Messages').
     package static func field(naming message: MessageID) -> String {
         "X-Mailgun-Variables: {\"\(key)\": \"\(message)\"}\r\n"
     }

@@ -17,7 +17,7 @@ package struct ReportedEvent: Hashable, Sendable {
     package var sentID: MessageID?
     /// The decoded tag from the envelope sender (VERP); nil if the event has none.
     package var tag: EnvelopeTags.Tag?
-    /// The upstream's id for the event, which stays the same when it is sent again; empty if it has none.
+    /// The upstream's id for the event, which stays the same when the upstream sends the event again; empty if there is none.
     package var eventID = "" { didSet { eventID = eventID.truncated(toBytes: ReportedEvent.nameLimit) } }
     /// When the event happened; nil if the upstream does not say.
     package var at: WallTime?

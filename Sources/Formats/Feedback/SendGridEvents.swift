@@ -26,7 +26,7 @@ package enum SendGridEvents {
             var report = ReportedEvent(kind, recipient: item["email"].string)
             let words = item["reason"].string.isEmpty ? item["response"].string : item["reason"].string
             report.set(reply: words, status: item["status"].string)
-            // The other types are "blocked" and "expired".
+            // SendGrid's other bounce types, "blocked" and "expired", are not hard bounces.
             report.isHardBounce = item["event"].string == "bounce" && item["type"].string == "bounce"
             report.at = WallTime(seconds: item["timestamp"]?.double)
             report.eventID = item["sg_event_id"].string

@@ -102,13 +102,13 @@ package struct SentIndex: Sendable {
         return sent
     }
 
-    /// The index of a client's IP address in `users`, stored with a NUL prefix. None is added once `users` is half full.
+    /// The index of a client's IP address in `users`, where it has a NUL prefix. New addresses get 0 once `users` is half full.
     private mutating func index(ofClient client: String) -> UInt16 {
         guard let name = IPAddress(client: client).map({ "\0\($0)" }) else { return 0 }
         return users.count < 1 << 15 ? index(ofUser: name) : userIndices[name] ?? 0
     }
 
-    /// The user's index in `users`. Once that holds 65,535 names, new users get 0 (unknown) until the process restarts.
+    /// The user's index in `users`. Once `users` holds 65,535 names, new users get 0 (unknown) until the process restarts.
     private mutating func index(ofUser user: String) -> UInt16 {
         if let index = userIndices[user] { return index }
         guard let index = UInt16(exactly: users.count) else { return 0 }
@@ -130,7 +130,7 @@ package struct SentIndex: Sendable {
         }
     }
 
-    /// The hash of a `Name.index` omits the address, so it matches however the report spells the recipient.
+    /// Hashes an identifier with the recipient's address. `Name.index` omits the address, so that any spelling of it matches.
     private static func hash(_ name: Name, _ address: some Collection<UInt8>) -> Int {
         var hasher = Hasher()
         hasher.combine(name)

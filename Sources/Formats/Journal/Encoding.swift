@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Encodes and decodes frames. The checksums depend on a frame's offset, so it can be encoded only once that is known.
+/// Encodes and decodes frames. The checksums depend on a frame's offset, so the offset must be known before encoding.
 ///
 /// An oversized body would be read back as damage, so encoding it throws and appends nothing.
 package enum Frame {

@@ -12,11 +12,11 @@ package struct FrameHeader: Hashable, Sendable {
     /// The larger body limit for `accept` frames, from cluster version 3 on. The frame still fits into one message to a peer.
     package static let maximumAcceptBody = (4 << 20) - size
     package static let format: UInt8 = 1
-    /// Its first byte, 0xfb, never occurs in UTF-8 text.
+    /// The first four bytes of every frame. The first of them, 0xfb, never occurs in UTF-8 text.
     static let magic: UInt32 = 0x4e54_42fb
 
     package var kind: UInt8
-    /// Always zero in this version. A frame with flags was written by a newer one, and is kept but not interpreted.
+    /// Always zero in this version. A frame with flags was written by a newer version, and is kept but not interpreted.
     package var flags: UInt16 = 0
     package var epoch: UInt64
     package var bodyLength: Int

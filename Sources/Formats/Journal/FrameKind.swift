@@ -2,8 +2,8 @@ package import Primitives
 
 /// The kinds of frames (`queue.md`, 'Frames'). The numbers are stored in files and must never change.
 ///
-/// A change that an older reader must not misread gets a new kind, which is written only when `VersionGate` allows it.
-/// A change that it may ignore gets a new tagged field.
+/// A change that an older reader must not misread gets a new kind, which is written only when `VersionGate` allows it. A change
+/// that an older reader may ignore gets a new tagged field.
 package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case open = 1
     case takeover = 2
@@ -133,7 +133,7 @@ enum ResultTag {
 /// Tags of the optional fields of a command frame (`hold`, `release`, `cancel`).
 enum CommandTag {
     static let removal: UInt64 = 1
-    /// Replaces `removal` when other recipients remain: version 0.1.0 applies `removal` to the whole message.
+    /// Used in place of `removal` when other recipients remain, because version 0.1.0 applies `removal` to the whole message.
     static let partialRemoval: UInt64 = 2
 }
 

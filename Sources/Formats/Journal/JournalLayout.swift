@@ -16,7 +16,7 @@ package struct JournalLayout: Hashable, Sendable {
     /// The table starts with the magic number, the number of extents and the tail's offset. A checksum follows the
     /// extents.
     private static let headLength = 16
-    /// The table's second copy is aligned to this block size, so that it survives and can be found if the first is damaged.
+    /// The table's second copy is aligned to this block size, so that it survives damage to the first copy and can be found.
     private static let block: UInt64 = 4096
 
     package private(set) var extents: [Extent] = []

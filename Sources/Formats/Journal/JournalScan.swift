@@ -9,9 +9,8 @@ package struct ScannedFrame: Hashable, Sendable {
     package var record: Record
     /// The offsets of the content of a `body` frame, or of an `accept` frame with inline content.
     package var content: Range<UInt64>?
-    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames. Its disk
-    /// space may have been freed (hole punching); `PunchedBodies` verifies that. The record's stream number is then
-    /// meaningless.
+    /// Whether this is a `body` frame with a valid header and a body of zeros, followed by intact frames. `PunchedBodies` checks
+    /// whether the zeros come from freeing disk space (hole punching). In a punched frame, `record` has no valid stream number.
     package var isPunched = false
 
     /// Where the next frame begins.
@@ -142,7 +141,7 @@ package func skipFrames(
     return skipped
 }
 
-/// The scan's result so far, and the state that only the next intact frame can resolve.
+/// The scan's result so far, and the damage and punched frames that cannot be reported until the next intact frame is found.
 private struct Progress {
     var result: ScanResult
     /// The current damaged range, whose end is not known yet.
@@ -242,8 +241,8 @@ private struct Scanner {
     }
 
     private mutating func examineBody(_ header: FrameHeader, _ position: UInt64, _ read: Read) throws -> Found {
-        // A stale frame that an incomplete truncation left here. Its length is not trusted: search byte by byte for the
-        // next.
+        // A frame with an older epoch is left over from an incomplete truncation. Its length is not trusted, so the scan searches
+        // byte by byte for the next frame.
         guard header.epoch >= epoch else { return .bad(.epochWentBack, kind: nil, next: nil) }
         if header.isGap {
             readAhead = min(window, 16 << 10)
@@ -316,7 +315,7 @@ private struct Scanner {
         return end
     }
 
-    /// Vectorised, because a journal ends with up to a megabyte of zeros.
+    /// The offset of the next nonzero byte. The search is vectorised, because a journal ends with up to a megabyte of zeros.
     private mutating func firstNonzero(from position: UInt64, _ read: Read) throws -> UInt64? {
         var position = position
         while let index = try load(position, 1, read) {

@@ -9,7 +9,7 @@ package enum Record: Hashable, Sendable {
     case seal
     case retire
     // Frames for compaction.
-    /// Every message that was accepted before this frame and is not listed is finished, and its frames may be dropped.
+    /// Marks every message that was accepted earlier and is not in `retained` as finished, so that its frames may be dropped.
     case checkpoint(retained: [MessageID])
     /// Replaces dropped frames (`Gap`).
     case gap
@@ -59,7 +59,7 @@ package struct OpenRecord: Hashable, Sendable {
     }
 }
 
-/// The first frame of every later epoch. It also seals the journal against new messages.
+/// The first frame of every epoch after the first. It also seals the journal against new messages.
 package struct TakeoverRecord: Hashable, Sendable {
     package var owner: ReplicaID
     package var time: WallTime
@@ -96,7 +96,7 @@ package struct AcceptRecord: Hashable, Sendable {
     // the whole record.
     package var id: MessageID
     package var time: WallTime
-    /// Nil is the null reverse-path.
+    /// The envelope sender; nil for the null reverse-path (`<>`).
     package var reversePath: Optional<[UInt8]>
     package var recipients: [[UInt8]]
     package var isEightBit: Bool
@@ -176,7 +176,7 @@ package struct UnknownField: Hashable, Sendable {
 /// Begins one delivery transaction. It must be committed before the final dot is sent.
 package struct AttemptRecord: Hashable, Sendable {
     package var message: MessageID
-    /// Counts the transactions of the message, from 1.
+    /// The transaction's number among those of the message, starting at 1.
     package var number: UInt32
     package var time: WallTime
     package var upstream: String
@@ -192,8 +192,8 @@ package struct AttemptRecord: Hashable, Sendable {
     }
 }
 
-/// Ends one delivery transaction. With `attempt` 0 it records results that had no transaction, such as an expiry or a
-/// bounce by command.
+/// Ends one delivery transaction. With `attempt` 0 it records results that had no transaction, such as an expiry or a bounce that
+/// the operator requested.
 package struct OutcomeRecord: Hashable, Sendable {
     package var message: MessageID
     package var attempt: UInt32
@@ -202,7 +202,7 @@ package struct OutcomeRecord: Hashable, Sendable {
     /// The upstream's `host[address]:port`; empty if there was no connection.
     package var remote: String
     package var results: [RecipientResult]
-    /// A bounce or delay warning that this outcome causes. This frame also serves as its `accept`.
+    /// A bounce or delay warning that this outcome causes. The outcome frame also serves as the notice's `accept` frame.
     @Rare package var notice: AcceptRecord? = nil
 
     package init(
@@ -244,8 +244,8 @@ package struct RecipientResult: Hashable, Sendable {
     package var isHeld = false
     /// The recipient failed without a delivery attempt, because it is on the suppression list.
     package var isSuppressed = false
-    /// The upstream has taken over the DSNs that the sender requested (RFC 3461 §5.2.1). This is stored because a node
-    /// that receives the result as a late outcome never saw the upstream's connection.
+    /// The upstream is now responsible for the DSNs that the sender requested (RFC 3461 §5.2.1). This flag is stored because a node
+    /// that receives the result from another node, as a late outcome, cannot tell whether the upstream supports DSN.
     package var isReportedOn = false
     /// The recipient is delivered, but the message stays in the journal until a `discard` or `resend` frame follows.
     package var isKept = false

@@ -29,7 +29,7 @@ extension Frame {
     }
 }
 
-/// Decodes one frame's body. No allocation exceeds the body's size, whatever its counts claim.
+/// Decodes one frame's body. No allocation exceeds the body's size, even if the element counts in the body are wrong.
 private struct RecordReader {
     var fields: ByteReader
     /// The journal offset of the body, which starts at index `bodyStart` of the reader's bytes.

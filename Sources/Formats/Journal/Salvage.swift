@@ -46,7 +46,7 @@ package struct SalvageReport: Hashable, Sendable {
 /// How to interpret bad bytes after the last intact frame. A torn write and a flipped bit in the last frame look the
 /// same.
 package enum TailReading: Hashable, Sendable {
-    /// A crash tore frames that were not yet committed, so no delivery attempt among them can have sent its final dot.
+    /// The bytes are a torn write of uncommitted frames. An uncommitted delivery attempt cannot have sent its final dot.
     case torn
     /// The bad bytes may have been committed frames.
     case damaged
@@ -245,8 +245,8 @@ extension Salvage.Message {
         mayBeDelivered.union(attempts.filter { !outcomes.contains($0.number) }.flatMap(\.recipients))
     }
 
-    /// The offset at or after which a frame must show a recipient as unfinished to prove that the damage hides no attempt or
-    /// final result for it. `.max` if no later frame can prove that.
+    /// A recipient is certain only if a frame at or after this offset shows it as unfinished, which proves that the damaged ranges
+    /// hide no attempt or final result for it. `.max` if no frame can prove this.
     fileprivate func certainFrom(_ gaps: [Damage]) -> UInt64 {
         gaps.filter { $0.at > offset }.map { hasAllAttempts(across: $0) ? $0.end : .max }.max() ?? 0
     }

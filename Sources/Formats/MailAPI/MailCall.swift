@@ -3,7 +3,7 @@ package import SMTP
 
 /// The checked messages of a request, in any API. Their bodies are composed later, one message at a time.
 package struct MailCall: Sendable {
-    /// Limits for all messages of a request together. The first two bound the memory used before the messages are composed.
+    /// Limits for all messages of a request together. The recipient and field limits bound memory use before composing begins.
     private static let maximumRecipients = 100_000
     private static let maximumFieldBytes = 32 << 20
     private static let maximumBytes = 2 << 30
@@ -18,7 +18,7 @@ package struct MailCall: Sendable {
     package let isWhole: Bool
     /// The size of all messages, in bytes.
     package private(set) var size = 0
-    /// The `Action` of a request to SES v1, which names the elements of the response.
+    /// The `Action` of a request to SES v1. The XML elements of the response are named after it.
     var action = ""
     private let maximumMessageSize: Int
     private var recipients = 0

@@ -26,7 +26,7 @@ package struct RequestError: Error, Codable, Hashable, Sendable {
     }
 
     package var kind: Kind
-    /// The request's field, as its API names it; nil if the error concerns the whole request.
+    /// The request field that the error concerns, named as in its API; nil if the error concerns the whole request.
     package var field: String?
     package var text: String
     /// The invalid or suppressed addresses. Some clients parse them out of the provider's error message.

@@ -64,7 +64,7 @@ package struct RequestSignature: Hashable, Sendable {
             return constantTimeEqual(
                 Array(hexadecimal(hmacSHA256(key: key, Array(text.utf8))).utf8), Array(signature.utf8))
         }
-        // SigV4 encodes the URL's path a second time. Try single encoding too: unlike Amazon's SDKs, some clients send `@` raw.
+        // SigV4 percent-encodes the already encoded path again. Some clients leave `@` unencoded, so try a single encoding too.
         let path = request.path.split(bytes: "/", omittingEmptySubsequences: false).map(\.percentEncoded)
         guard matches(path: path.map(\.percentEncoded)) || matches(path: path) else {
             throw RequestError(

@@ -15,7 +15,7 @@ package struct EventBatch: Sendable {
 
     package var bytes: [UInt8] { writer.bytes }
 
-    /// The byte limit keeps a batch well below the maximum size of a store entry.
+    /// Whether the batch has reached its event or byte limit. The latter keeps it well below the maximum size of a store entry.
     package var isFull: Bool { events.count >= 1000 || writer.bytes.count >= 256 << 10 }
 
     package mutating func append(_ event: MailEvent) {

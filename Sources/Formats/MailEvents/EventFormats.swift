@@ -62,7 +62,7 @@ extension MailEvent {
     private var sendGridResult: JSON {
         switch kind {
         case .bounced:
-            // listmonk blocks the address unless the classification is "technical" or "content", in lower case.
+            // The listmonk application blocks the address unless the classification is "technical" or "content" (lower case).
             return .object([
                 "reason": .text(replyLine), "status": .text(status),
                 "type": .text(cause == .hard ? "bounce" : "blocked"),
@@ -180,8 +180,8 @@ extension MailEvent {
         ])
     }
 
-    /// The tags as name-value pairs, for Resend and SES. The first tag that is not already in the metadata as `campaign` is
-    /// reported under the name `category`, followed by the metadata.
+    /// The tags and metadata as name-value pairs, for Resend and SES. The list starts with `category`, whose value is the first tag
+    /// that the metadata does not already have as `campaign`. The metadata follows.
     private var namedTags: [MessageFacts.Pair] {
         let tag = message.tags.first { tag in !message.metadata.contains { $0.name == "campaign" && $0.value == tag } }
         return (tag.map { [.init("category", $0)] } ?? []) + message.metadata

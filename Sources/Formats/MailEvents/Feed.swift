@@ -40,8 +40,8 @@ package struct FeedCursor: Hashable, Sendable, CustomStringConvertible {
     package var batch: String
     /// How many of the batch's events were read.
     package var count: Int
-    /// The reader has received every batch up to these positions in the nodes' logs. It follows the first log, and falls back to
-    /// the others if that one is lost. Empty in a time-based cursor, such as those of version 0.2.0.
+    /// Positions in the nodes' event logs, up to which the client has received every batch. The feed follows the first log, and
+    /// falls back to the others if the first is lost. Empty in a time-based cursor, such as those of version 0.2.0.
     package var positions: [FeedPosition] = []
 
     package init(batch: String, count: Int) { (self.batch, self.count) = (batch, count) }

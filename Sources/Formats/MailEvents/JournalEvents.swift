@@ -2,7 +2,7 @@ package import Journal
 internal import Primitives
 internal import SMTP
 
-/// A message as its `accept` frame describes it. It turns that frame and the message's outcomes into events.
+/// The data from a message's `accept` frame, from which the events for its acceptance and its outcomes are built.
 package struct AcceptedMessage: Sendable {
     package let facts: MessageFacts
     /// The recipients except archive copies, which have no events.

@@ -8,7 +8,7 @@ package enum EchoedHeaders: Comparable, Sendable {
     /// All fields up to `maximumBytes`, as in SES's events.
     case all
 
-    /// SES's own limit is 10 KB.
+    /// The size limit for the echoed header fields, in bytes. It matches SES's own limit of 10 KB.
     static let maximumBytes = 10_000
     static let someNames = ["from", "subject", "x-tag", "x-tags", "x-metadata"]
 }
@@ -63,10 +63,10 @@ package struct MessageFacts: Hashable, Sendable {
 
 /// Something that happened to a message for one recipient (`events.md`).
 package struct MailEvent: Hashable, Sendable {
-    /// The raw values are stored, and are part of the interface.
+    /// The event type. The raw values are stored and are part of the public interface, so they must not change.
     package enum Kind: String, Sendable, CaseIterable, Codable {
         case accepted, delivered, deferred, bounced, suppressed, complained, opened, clicked, unsubscribed, resubscribed
-        /// Carries a `report` that is hidden from applications. A new kind would not work: earlier releases reject unknown kinds.
+        /// Stores an upstream's `report` without publishing an event. The kind is reused because earlier releases reject new kinds.
         case relayed
         /// Only earlier releases write these kinds.
         case cancelled, restored
@@ -77,7 +77,7 @@ package struct MailEvent: Hashable, Sendable {
         package static let published = allCases.filter(\.isPublished)
     }
 
-    /// Why a recipient bounced or was suppressed. The raw values are stored, and are part of the interface.
+    /// Why a recipient bounced or was suppressed. The raw values are stored, and are part of the public interface.
     package enum Cause: String, Sendable {
         case none = ""
         /// The address does not exist.
@@ -124,7 +124,7 @@ package struct MailEvent: Hashable, Sendable {
     /// An image proxy counts as a person, because it fetches the pixel only when someone opens the message.
     package var isByPerson: Bool { machine.isEmpty || machine == "proxy" }
 
-    /// 32 hexadecimal digits, the same on every node and in every attempt to deliver the event.
+    /// The event's id: 32 hexadecimal digits, the same on every node and in every attempt to deliver the event.
     package var id: String { hexadecimal(Array(digest.prefix(16))) }
 
     var digest: [UInt8] {

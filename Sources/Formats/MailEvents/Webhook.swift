@@ -19,7 +19,7 @@ package struct Webhook: Codable, Hashable, Sendable {
     /// The endpoint's URL, which may contain a user name and password.
     package var url = ""
     package var format = Format.standard
-    /// The users and API keys whose events it receives; empty for all.
+    /// The users and API keys whose events the webhook receives; empty for all.
     package var users: [String] = []
     package var events = MailEvent.Kind.published
     /// The most events in one request.

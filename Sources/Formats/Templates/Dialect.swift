@@ -14,7 +14,7 @@ package enum Dialect: String, Codable, CaseIterable, Sendable {
     /// Whether a message is rejected if a value that it prints is missing.
     package var requiresValues: Bool { self == .ses || self == .resend }
 
-    /// Names that stand for an unsubscribe link unless the data defines them, and the placeholders that they become.
+    /// The variables that mean an unsubscribe link unless the data defines them, each with the placeholder that it renders as.
     package var unsubscribeNames: [String: String] {
         switch self {
         case .baton: ["unsubscribe_url": "{{unsubscribe_url}}"]

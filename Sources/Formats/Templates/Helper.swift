@@ -47,7 +47,7 @@ enum Helper: String, CaseIterable, Sendable {
         if case .path(let path) = word { path.word.flatMap(Helper.init) } else { nil }
     }
 
-    /// Evaluates the helper. In a block, a truthy result selects the content, and any other the `{{else}}` part.
+    /// Evaluates the helper. For a block, a truthy result renders the block's body, and a falsy one its `{{else}}` part.
     func apply(to values: [TemplateValue], options: [String: TemplateValue]) throws(TemplateError) -> TemplateValue {
         let first = values[0]
         switch self {

@@ -95,7 +95,7 @@ struct Parser {
     private func expression(_ tag: Tag, isBlock: Bool) throws(TemplateError) -> Expression {
         let isHelper = isBlock && Helper(rawValue: tag.name)?.needsBlock == true
         if tag.words.count == 1, tag.options.isEmpty, !isHelper {
-            // A literal alone in a tag, such as `{{"first name"}}` or `{{404}}`, names a member of the data.
+            // A literal alone in a tag, such as `{{"first name"}}` or `{{404}}`, is the name of a variable, not a value.
             guard case .literal = tag.words[0] else { return tag.words[0] }
             return .path(Path(name: tag.name))
         }

@@ -75,7 +75,7 @@ struct Renderer {
             for (index, value) in values.enumerated() where ![.and, .or].contains(helper) && !helper.needsBlock {
                 try spend(on: value, withItems: helper != .length && (helper != .lookup || index > 0))
             }
-            // Each byte of the format is compared with every token.
+            // Charge for the length of the date format, because each of its bytes is compared with every format token.
             if helper == .formatDate { try spend(20 + values[1].text.utf8.count) }
             return try helper.apply(to: values, options: Dictionary(try evaluate(options, in: scope)) { $1 })
         }
@@ -141,7 +141,7 @@ struct Renderer {
         try run(body, in: inner, entering: value, arguments: [value])
     }
 
-    /// At Postmark, each `../` goes up one level of the data, not one block.
+    /// The context stack inside a Postmark block. At Postmark, each `../` goes up one level of the data, not one block.
     private func postmarkContexts(_ expression: Expression, in scope: Scope) -> [TemplateValue] {
         guard case .path(let path) = expression else { return scope.contexts }
         let kept = scope.contexts.prefix(max(1, scope.contexts.count - path.depth))

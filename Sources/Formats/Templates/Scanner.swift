@@ -60,7 +60,7 @@ struct Scanner {
         addContent(upTo: source.count)
     }
 
-    /// Resend has only `{{{NAME}}}` and `{{{NAME|fallback}}}`.
+    /// Scans a Resend template, whose only tags are `{{{NAME}}}` and `{{{NAME|fallback}}}`.
     private mutating func scanVariables() throws(TemplateError) {
         while let start = find("{{{", from: position) {
             addContent(upTo: start)

@@ -12,7 +12,7 @@ struct Scope {
 
     /// The stack of contexts: `this` is the last one, and `../` the one before it.
     var contexts: [TemplateValue] = []
-    /// The variables with `@`: those of the template, and then those of each enclosing loop.
+    /// The `@` variables, such as `@root` and `@index`: one frame for the template, then one for each enclosing loop.
     var frames: [[String: TemplateValue]] = []
     var parameters: [String: TemplateValue] = [:]
     var partials: [String: Closure] = [:]

@@ -13,7 +13,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
     }
 
     package struct Tag {
-        /// In lower case; that of an end tag starts with `/`.
+        /// The tag name in lower case. An end tag's name starts with `/`.
         package let name: String
         package let attributes: [Attribute]
         package let range: Range<Int>
@@ -23,7 +23,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
 
     /// Elements whose content is text, even if it looks like markup.
     private static let rawText: Set = ["script", "style", "textarea", "title", "xmp", "iframe", "noembed", "noframes"]
-    /// Longer names and further attributes are ignored; no caller needs them.
+    /// Names are truncated, and attributes are ignored, beyond these limits. No caller needs more.
     private static let maximumName = 32
     private static let maximumAttributes = 100
 
@@ -83,7 +83,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         return nil
     }
 
-    /// The first byte always belongs to the name.
+    /// Reads a tag or attribute name, in lower case. The first byte belongs to the name even if it is a delimiter.
     private mutating func readName(until isEnd: (Unicode.Scalar) -> Bool) -> String {
         let start = position
         position += 1
@@ -126,7 +126,7 @@ package struct HTMLScanner: Sequence, IteratorProtocol {
         }
     }
 
-    /// Returns false at the end of the document.
+    /// Advances to the next byte that matches. Returns false if the document ends first.
     @discardableResult
     private mutating func skip(until isFound: (Unicode.Scalar) -> Bool) -> Bool {
         var index = position

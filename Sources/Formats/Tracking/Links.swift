@@ -7,7 +7,7 @@ package struct Link: Hashable, Sendable {
     /// The URL that a browser would open, in ASCII.
     package let target: String
 
-    /// In bytes. A longer target would make a tracking link that some clients cut off.
+    /// The limit for a URL, in bytes. A longer one would produce a tracking link that some clients truncate.
     private static let maximumLength = 2000
     /// The providers' HTML attributes that turn off click tracking for a link, with the required value; nil matches any value.
     private static let exemptions: [String: String?] = [
@@ -90,7 +90,7 @@ package struct Link: Hashable, Sendable {
             guard hasScheme(text[start...]) else { continue }
             position = text[start...].firstIndex { $0 <= 0x20 || $0 == 0x3c || $0 == 0x3e || $0 == 0x22 } ?? text.count
             var url = text[start..<position]
-            // Skip non-ASCII URLs: in some scripts text follows a URL without a space, so the URL's end would be uncertain.
+            // Skip non-ASCII URLs: in languages written without spaces, text may follow a URL directly, so its end is uncertain.
             guard url.count <= maximumLength, url.allSatisfy({ $0 < 0x80 }) else { continue }
             var unmatched: [UInt8: Int] = [
                 0x29: url.count { $0 == 0x29 } - url.count { $0 == 0x28 },

@@ -123,7 +123,7 @@ package struct TrackingPlan: Sendable {
 typealias Edit = (range: Range<Int>, text: String)
 
 extension [UInt8] {
-    /// Edits that overlap an earlier one are skipped.
+    /// A copy with the edits applied. An edit that overlaps an earlier one is skipped.
     func applying(_ edits: [Edit]) -> [UInt8] {
         guard !edits.isEmpty else { return self }
         var (result, position) = ([UInt8](), 0)

@@ -24,7 +24,7 @@ package struct TrackingToken: Hashable, Sendable {
         (self.kind, self.message, self.user, self.recipient, self.detail) = (kind, message, user, recipient, detail)
     }
 
-    /// Links in delivered mail depend on this layout, so it can grow only at its end.
+    /// The token before encryption. Links in delivered mail depend on this layout, so new fields can only be appended.
     fileprivate var encoded: [UInt8] {
         var writer = ByteWriter()
         writer.write(message.ulid)
@@ -48,7 +48,7 @@ package struct TrackingToken: Hashable, Sendable {
 /// A link's path is `/KIND/` and then, in base64url, the key's id and the token encrypted with AES-SIV (RFC 5297), which
 /// authenticates it and needs no nonce.
 package struct TrackingKeys: Sendable {
-    /// A key's first bytes are its id.
+    /// The size of a key in bytes: its id, followed by the 32-byte AES-SIV key.
     package static let keySize = idSize + 32
     private static let idSize = 4
     private static let tagSize = 16

@@ -30,7 +30,7 @@ package struct UnsubscribeLinks: Sendable {
 
     /// Inserts the links into one section of a body. Call it for each section in turn.
     ///
-    /// - Parameter isEnd: Whether to add the footer to this section, unless `hasLink`.
+    /// - Parameter isEnd: Whether this section gets the footer. It is left out if `hasLink` finds a link in the section.
     mutating func apply(to body: [UInt8], isHTML: Bool, isUTF8: Bool, isEnd: Bool, _ link: TrackingPlan.LinkMaker)
         -> [UInt8]
     {
@@ -89,7 +89,7 @@ package struct UnsubscribeLinks: Sendable {
 
     private mutating func fill(_ body: [UInt8], isHTML: Bool, _ link: TrackingPlan.LinkMaker) -> [UInt8] {
         let patterns = placeholders.map(BytePattern.init)
-        // The next occurrence of each placeholder. A list of all of them could be many times as large as the body.
+        // Keep only the next occurrence of each placeholder: a list of all occurrences could be many times larger than the body.
         var upcoming = patterns.map { $0.firstRange(in: body) }
         var (result, position, tags) = ([UInt8](), 0, HTMLScanner(isHTML ? body : []))
         var tag = tags.next()
@@ -142,7 +142,7 @@ private struct HiddenElement {
     private var (name, depth) = ("", 0)
 
     var isOpen: Bool { depth > 0 }
-    /// Closes the element, if the document did not.
+    /// The end tags that close the hidden element; empty if the document has closed it.
     var endTags: String { String(repeating: "</\(name)>", count: depth) }
 
     /// Returns whether the tag is hidden.

@@ -1,9 +1,9 @@
 internal import Primitives
 
-/// The pages behind an unsubscribe link. They show no recipient's address, because links get forwarded.
+/// The pages that an unsubscribe link leads to. They never show the recipient's address, because links get forwarded.
 package enum UnsubscribePage {
     case question, unsubscribed, resubscribed, unavailable
-    /// Unsubscribed by a complaint, which the page cannot undo.
+    /// The recipient was unsubscribed because of a spam complaint, which the page cannot undo.
     case complained
 
     /// Parses the body of a POST. A body that does not come from the page's buttons unsubscribes from the link's list, because

@@ -1,6 +1,6 @@
 internal import SMTP
 
-/// A file in a request body: an attachment, a text or a whole message.
+/// The encoded content of an attachment, a text or a whole message in a request body.
 struct BodyFile: Sendable {
     var text: BodyText
     var isBase64 = false

@@ -16,7 +16,7 @@ package struct BodyText: Sendable {
     let range: Range<Int>
     let form: Form
 
-    /// The limit in bytes for every field except bodies, files and documents.
+    /// The limit in bytes for every field except message bodies, files and embedded JSON documents.
     static let maximumField = 1 << 20
 
     var isEmpty: Bool { range.isEmpty }

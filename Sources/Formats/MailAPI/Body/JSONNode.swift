@@ -59,7 +59,7 @@ enum JSONNode: Sendable {
 
     private static let byteValues = (0...255).map { JSONNode.number(BodyText(Array("\($0)".utf8))) }
 
-    /// The size of the value's text or of its members' names, without nested values.
+    /// The size in bytes of the value's text or, for an object, of its member names. Nested values are not counted.
     var ownBytes: Int {
         switch self {
         case .number(let text), .text(let text), .numbers(let text): text.range.count

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// Reads the fields of a JSON object by name. `end` rejects unread fields, because ignoring one could change the mail.
+/// Reads the fields of a JSON object by name. `end()` rejects unread fields, because ignoring one could change the mail.
 package struct ObjectReader {
     /// The object's place in the body, such as `to[0]`; empty for the body itself.
     let path: String
@@ -36,7 +36,7 @@ package struct ObjectReader {
         RequestError(.malformed, path(name), "expected \(expectation), got \(node.kind)")
     }
 
-    /// Nil if the field is missing or empty.
+    /// The field's value; nil if the field is missing or empty.
     mutating func value(_ name: String) -> JSONNode? {
         unread.remove(key(name))
         return members[key(name)].flatMap { $0.value.isEmpty ? nil : $0.value }
@@ -78,8 +78,8 @@ package struct ObjectReader {
         return try source.string(path(name))
     }
 
-    /// Like `text`, but rejects an empty string. Use it where omitting the field widens the request's scope, so that a client's
-    /// unset variable is not mistaken for an omitted field.
+    /// Like `text`, but rejects an empty string. Use it for fields that limit what a request affects, so that a client's unset
+    /// variable is not mistaken for an omitted field, which would affect more.
     package mutating func nonEmptyText(_ name: String) throws(RequestError) -> String? {
         guard try source(name)?.isEmpty != true else {
             throw RequestError(.malformed, path(name), "is empty; omit it or give a value")

@@ -2,7 +2,7 @@ package import MailEvents
 package import Primitives
 package import Templates
 
-/// What one API key can see and change. Functions throw `RequestError`.
+/// The data that one API key can read and change. The functions throw `RequestError`.
 package protocol Account: Sendable {
     var profile: AccountProfile { get }
     /// Whether the key may send as this address, or as every address of this domain.
@@ -14,7 +14,7 @@ package protocol Account: Sendable {
 
     /// Nil if the message is unknown or another key sent it.
     func message(_ id: ULID) async throws -> SentMessage?
-    /// Cancels queued mail. When it returns, none of it will be sent.
+    /// Cancels queued mail. Once the call returns, none of the selected mail will be sent.
     func cancel(_ selection: MailSelection) async throws
 
     /// The suppressions that the key's mail caused, sorted by address.
@@ -35,7 +35,7 @@ package protocol Account: Sendable {
     ///
     /// - Parameter version: A number or a tag; nil for the newest.
     func template(_ name: String, version: String?) async throws -> TemplateContent?
-    /// Adds a version to one of the key's own templates, which must not exist if `isNew`, and must exist otherwise.
+    /// Adds a version to one of the key's own templates. With `isNew` the template must not exist yet; otherwise it must exist.
     func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws
     func removeTemplate(_ name: String) async throws
 
@@ -153,7 +153,7 @@ package struct SentMessage: Sendable {
 
     var accepted: WallTime { id.time }
 
-    /// The generated batch ids that group this message with the other per-recipient copies that share its id in the API response.
+    /// The generated batch ids that link this message to the other per-recipient copies, which got one id in the API response.
     package var copiesBatches: [String] {
         labels.compactMap { $0.removing(prefix: "batch_id=") }.filter { $0.hasPrefix(MailRequest.copiesBatchPrefix) }
     }

@@ -28,7 +28,7 @@ package struct AccountCall: Sendable {
 
     static let cannotAddSuppressions = "an API key cannot add suppressions; use: baton suppressions add ADDRESS"
 
-    /// The first match wins: SendGrid's fixed paths come before Mailgun's `/v3/DOMAIN/…`.
+    /// The route tables. The first match wins, so SendGrid's fixed paths come before Mailgun's `/v3/DOMAIN/…`.
     private static let tables: [(api: any MailAPI, routes: [Route])] = [
         (BatonAPI(), BatonCalls.routes), (SESAPI(), SESCalls.routes + SESTemplateCalls.routes),
         (SendGridAPI(), SendGridCalls.routes),
@@ -40,7 +40,7 @@ package struct AccountCall: Sendable {
     private let parameters: [String]
     private let handler: Handler
 
-    /// Nil for requests to send mail, and for unknown routes. Only a POST to SES v1 is recognised by its body.
+    /// Nil for requests to send mail, and for unknown routes. The body is read only for a POST to SES v1, to find its `Action`.
     package init?(_ request: MailAPIRequest) {
         let (sendingAPI, isSendingRoute) = MailAPIs.api(for: request)
         if isSendingRoute {
@@ -74,7 +74,7 @@ package struct AccountCall: Sendable {
         _ request: MailAPIRequest, id: ULID, origin: String, _ account: any Account
     ) async -> MailAPIAnswer {
         do {
-            // A dry-run flag in the query is rejected, because the client would expect nothing to change.
+            // Reject a dry-run flag in the query: these calls have no dry run, and the client would expect nothing to change.
             if request.method != "GET" { try TestFlag.rejectInQuery(of: request) }
             return try await handler(
                 CallContext(request: request, requestID: id, parameters: parameters, origin: origin, account: account))

@@ -65,7 +65,7 @@ struct CallContext: Sendable {
         return message
     }
 
-    /// Cancels the message that the path names and its copies, unless it was already sent. Repeating the call succeeds.
+    /// Cancels the message in the path and its per-recipient copies; throws if it was already sent. Repeating the call succeeds.
     func cancelMessage() async throws -> SentMessage {
         var message = try await message()
         let states = message.recipients.map(\.state)
@@ -74,7 +74,7 @@ struct CallContext: Sendable {
             throw RequestError.tooLate
         }
         let batches = message.copiesBatches
-        // The id names the first copy. That copy may be finished (suppressed, for instance) while others are still queued.
+        // The id refers to the first copy, which may be finished (suppressed, for instance) while other copies are still queued.
         if batches.isEmpty ? hasPending : !states[0].isFinal { try await account.cancel(.message(message.id)) }
         for batch in batches { try await account.cancel(.batch(batch)) }
         for index in states.indices where !states[index].isFinal { message.recipients[index].state = .cancelled }
@@ -132,7 +132,7 @@ extension [SuppressedAddress] {
 }
 
 extension ULID {
-    /// A stable id for something that Baton knows only by its name.
+    /// Derives a stable id from a name, for things such as domains that have no id in Baton.
     init(hashing name: String) {
         let hash = SHA256.hash([UInt8](name.utf8))
         func word(_ bytes: ArraySlice<UInt8>) -> UInt64 { bytes.reduce(0) { $0 << 8 | UInt64($1) } }

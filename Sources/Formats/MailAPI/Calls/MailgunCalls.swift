@@ -50,8 +50,8 @@ enum MailgunCalls {
         ]
     }
 
-    /// The path's domain or its nearest parent in which the key has a sender: applications commonly use the Mailgun domain
-    /// `mg.example.com` for mail from `example.com`.
+    /// The domain in the path or, if the key has no sender there, the nearest parent domain where it has one. Applications commonly
+    /// use the Mailgun domain `mg.example.com` for mail from `example.com`.
     private static func senderDomain(_ call: CallContext) throws(RequestError) -> String {
         var candidate: String? = call.subject.utf8.count <= 255 ? call.subject.lowercased() : nil
         while let domain = candidate, !domain.isEmpty, !domain.contains(bytes: "@") {

@@ -2,7 +2,7 @@ internal import Primitives
 
 /// An API key's hourly limit, expressed as an SES sending quota.
 struct SendQuota {
-    /// Clients divide by the rate or pace themselves to it, so "unlimited" has to be a large number.
+    /// The rate reported for a key without a limit. It must be large, because clients divide by it or pace themselves to it.
     private static let unlimitedRate = 10_000.0
 
     /// The limit for 24 hours; -1 means unlimited.

@@ -18,7 +18,7 @@ enum SendGridCalls {
         [
             .init("GET", "/v3/scopes") { _ in .object(["scopes": scopes]) },
             .init("GET", "/v3/messages/*") { describe(try await $0.message(), key: $0.account.profile.name) },
-            // Batch ids are generated but not stored, so any text is a valid batch id.
+            // Baton generates batch ids but does not store them, so it accepts any text as a batch id.
             .init("POST", "/v3/mail/batch") { .object(["batch_id": $0.requestID.description], status: 201) },
             .init("GET", "/v3/mail/batch/*") { .object(["batch_id": $0.subject]) },
             .init("POST", "/v3/user/scheduled_sends", cancel),
@@ -45,7 +45,7 @@ enum SendGridCalls {
         return .object(["batch_id": batch, "status": "cancel"], status: 201)
     }
 
-    /// SendGrid has one message per recipient, so this describes the first recipient.
+    /// Describes the delivery to the first recipient only, because a SendGrid message has just one recipient.
     private static func describe(_ message: SentMessage, key: String) -> MailAPIAnswer {
         let recipient = message.recipients.first
         let outcome = recipient?.state ?? .waiting

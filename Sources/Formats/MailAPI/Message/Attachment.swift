@@ -64,7 +64,7 @@ extension MailRequest {
             let escaped = id.utf8.map {
                 $0 > 0x20 && $0 < 0x7f ? String(UnicodeScalar($0)) : "%" + hexadecimal([$0]).uppercased()
             }
-            // Unchanged IDs map to themselves. Otherwise a changed ID that is a prefix of one would be replaced inside it.
+            // Unchanged IDs map to themselves, so that a changed `cid:a` is not replaced inside an unchanged `cid:ab`.
             references += [id, escaped.joined(), id.percentEncoded].map { ("cid:\($0)", "cid:\(new)") }
         }
         guard let part = html, used != original else { return }

@@ -9,13 +9,13 @@ extension MailRequest {
         "mime-version", "content-type", "content-transfer-encoding", "content-disposition", "return-path",
     ]
     private static let reserved: Set = ["resent-bcc", "content-id", "received", "dkim-signature"]
-    /// A message has each of these at most once (RFC 5322 §3.6, RFC 2369 §2, RFC 8058 §3.1). The last value counts.
+    /// Fields that a message may have at most once (RFC 5322 §3.6, RFC 2369 §2, RFC 8058 §3.1). The last value is used.
     private static let unique: Set = [
         "date", "message-id", "sender", "in-reply-to", "references", "list-unsubscribe", "list-unsubscribe-post",
         "list-id",
     ]
 
-    /// Custom fields that are checked against the request's own addresses or subject. Each check is costly, so few are allowed.
+    /// Custom fields that are compared with the request's own addresses or subject. This is costly, so their number is limited.
     private static let compared: Set = ["from", "to", "cc", "bcc", "subject", "reply-to"]
     private static let maximumCompared = 20
 
@@ -27,7 +27,7 @@ extension MailRequest {
         headers = headers.filter { !names.contains($0.name.lowercased()) } + new
     }
 
-    /// Validates the fields, and leaves none that would be malformed or appear twice in the message.
+    /// Validates the subject and the custom fields, and rejects or drops fields that would be malformed or appear twice.
     mutating func normalizeHeaders() throws(RequestError) {
         subject = try subject.map { text throws(RequestError) in try HeaderText.unfolded(text, "subject") }
         let givenBytes = headerBytes
@@ -59,7 +59,7 @@ extension MailRequest {
             "\(name) cannot be set as a custom header: the request has a separate field for it, or baton generates it")
         switch key {
         case "from", "to", "cc", "bcc":
-            // The field may repeat the request's addresses, but no others, because those would not get the message.
+            // The field may only repeat addresses from the request, because any other address would not get the message.
             let known = Set((key == "from" ? [from?.address].compactMap(\.self) : recipients).map(\.key))
             guard try Mailbox.list(value, name).allSatisfy({ known.contains($0.address.key) }) else { throw conflict }
             return nil

@@ -1,7 +1,7 @@
 internal import Primitives
 
 extension MailCall {
-    /// Above this total size, copies reuse the hashes of their shared parts, because rehashing would take too long.
+    /// If a request's messages exceed this size in total, copies reuse the hashes of shared parts, because rehashing is too slow.
     private static let maximumHashed = 64 << 20
 
     /// One digest for each message, which is the same when the request is sent again; empty for an invalid message.

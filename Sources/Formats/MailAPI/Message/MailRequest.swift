@@ -41,7 +41,7 @@ package struct MailRequest: Sendable {
     var attachments: [Attachment] = []
     /// A complete MIME message. It supplies the content, and its header fields take precedence over the request's.
     var raw: RawMail?
-    /// The content of a raw message that is personalized.
+    /// The content of a personalized raw message, split into verbatim segments and texts that may have placeholders.
     var entity: [RawMail.Segment] = []
 
     /// Mailgun's `recipient-variables`, which ask for a copy for each recipient.
@@ -72,9 +72,9 @@ package struct MailRequest: Sendable {
     /// Whether it is an error if all recipients are suppressed. Most providers accept such a message, and drop it.
     package var needsUnsuppressedRecipient = false
 
-    /// The bytes of fields that were read and then dropped. They still count towards the request's limits.
+    /// The size in bytes of header fields that were read and then dropped. They still count towards the request's limits.
     var discardedBytes = 0
-    /// The number of names that Mailgun's `suppress-headers` has listed.
+    /// The number of header field names listed so far in Mailgun's `suppress-headers` option.
     var suppressedNames = 0
 
     // Set by `check`.
@@ -86,7 +86,7 @@ package struct MailRequest: Sendable {
     /// The cost of reading the content once. One step is 32 bytes of the request, or one byte compared with a placeholder.
     private(set) var steps = 0
     private var isContentPrepared = false
-    /// Whether other messages share its content.
+    /// Whether this is one of the copies of a personalized message, which share their content.
     package private(set) var isCopy = false
 
     // The tracking edits, set by `planTracking`. If set, each recipient gets a separate copy; if nil, the content is unchanged.

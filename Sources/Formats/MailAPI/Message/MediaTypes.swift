@@ -4,8 +4,8 @@ internal import Primitives
 package struct MediaTypes: Sendable {
     static let unknown = "application/octet-stream"
 
-    /// Applied when a request is parsed. These types are part of `MailRequest.digest()`, so they must be the same on every node
-    /// and in every version, whatever the system's table says.
+    /// The types that are used when a request is parsed. They are part of `MailRequest.digest()`, so they must be the same on every
+    /// node and in every version, whatever the system's table says.
     static let builtIn = MediaTypes(
         table: """
             application/json json
@@ -32,7 +32,7 @@ package struct MediaTypes: Sendable {
         }
     }
 
-    /// Excludes composite types, because a file name does not prove that the content has their structure.
+    /// Whether a type from the table can be used. Composite types cannot: a file name does not prove the content's structure.
     private static func isUsable(_ type: String) -> Bool {
         (try? MediaType(type, "")).map { !$0.isComposite && $0.parameters.isEmpty } ?? false
     }
@@ -61,7 +61,7 @@ struct MediaType: Sendable {
         else { throw RequestError(.malformed, field, "\"\(text)\" is not a media type such as text/csv") }
     }
 
-    /// Composite types cannot be encoded (RFC 2045 §6.4).
+    /// Whether this is a `message` or `multipart` type, which must not have a transfer encoding (RFC 2045 §6.4).
     var isComposite: Bool { name.hasPrefix("message/") || name.hasPrefix("multipart/") }
 
     subscript(parameter: String) -> String? {

@@ -137,7 +137,7 @@ final class MessagePart: Sendable {
         }.get()
     }
 
-    /// The content in its transfer encoding, cached for the copies of a message that substitute no variables in this part.
+    /// The content in its transfer encoding. It is cached, so that the copies of a message encode a part without variables once.
     func encoded(by encode: () -> [UInt8]) -> [UInt8] { cached(\.encoded, encode) }
 
     private func cached<Value: Sendable>(_ path: WritableKeyPath<Cache, Value?>, _ compute: () -> Value) -> Value {
@@ -157,7 +157,7 @@ struct FilledText: Sendable {
     let placeholders: [[UInt8]: Int]
     /// The size in bytes, before line ends are converted.
     private(set) var count: Int
-    /// Whether it needs no transfer encoding.
+    /// Whether the text needs no transfer encoding.
     private(set) var isSevenBit: Bool
 
     init(_ part: MessagePart, _ variables: Variables?) throws(RequestError) {

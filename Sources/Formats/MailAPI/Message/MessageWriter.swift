@@ -6,7 +6,7 @@ internal import Synchronization
 package final class MessageWriter: Sendable {
     /// `next` returns at least this many bytes, except at the end.
     package static let piece = 64 << 10
-    /// Up to this message size in bytes, the copies of a message cache their shared parts in encoded form.
+    /// For messages up to this size in bytes, the parts that their copies share are cached in encoded form.
     private static let maximumCached = 8 << 20
 
     private struct State {

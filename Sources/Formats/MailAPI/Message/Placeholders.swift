@@ -1,5 +1,5 @@
 enum Placeholders: Hashable, Sendable {
-    /// Exactly these strings, in byte order. Where several match, the longest one counts.
+    /// A fixed set of strings, sorted by their bytes. Where several match, the longest one is used.
     case literal([[UInt8]])
     /// `%recipient.name%`, `%recipient%`, `%recipient_email%` and the like.
     case mailgun
@@ -49,7 +49,7 @@ enum Placeholders: Hashable, Sendable {
         }
     }
 
-    /// Narrows the sorted names by binary search, byte after byte, so that many names cost little more than one.
+    /// The length of the longest name that starts the text. A binary search for each byte keeps this fast with many names.
     private static func longest(of names: ArraySlice<[UInt8]>, in text: ArraySlice<UInt8>, _ comparisons: inout Int)
         -> Int?
     {

@@ -6,10 +6,10 @@ struct RawHeader: Sendable {
     let bytes: [UInt8]
 
     init(_ message: MessagePart) throws(RequestError) {
-        // The end of a malformed header is known only after repair, so ever longer prefixes are tried.
+        // The end of a malformed header is known only after repair, so repair longer and longer prefixes until it is found.
         for length in [4 << 10, 256 << 10, ContentCollector.maximumHeader] {
             let prefix = message.file.prefix(2 * length)
-            // Without an LF in the prefix, lines may end in a bare CR. Only the whole message can show that, so read more.
+            // If the prefix has no LF, lines may end in a bare CR. That can be decided only for the whole message, so read more.
             guard prefix.count < 2 * length || prefix.dropLast().contains(0x0a) else { continue }
             let header = HeaderSection(ofStuffed: DotStuffing.stuffed(RawHeader.repaired(prefix)), limit: length)
             guard !header.isCut else { continue }
@@ -26,7 +26,7 @@ struct RawHeader: Sendable {
         MessageRepair.repaired(message, defaults: MessageRepair.Defaults(domain: "", author: nil))
     }
 
-    /// The unfolded fields whose lower-case name is wanted. Bytes that are not UTF-8 are read as Latin-1.
+    /// The unfolded fields whose lower-case name passes `isWanted`. Bytes that are not UTF-8 are read as Latin-1.
     func fields(_ isWanted: (String) -> Bool) -> [NamedValue] {
         let wholeLines = 0..<(bytes.lastIndex(of: 0x0a).map { $0 + 1 } ?? 0)
         return HeaderReader(bytes, in: wholeLines, lineEndings: .crlfOrLF).compactMap { field in

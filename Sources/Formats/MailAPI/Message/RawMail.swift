@@ -20,7 +20,7 @@ struct RawMail: Sendable {
     /// The lower-case names of the header fields to remove.
     var removedFields: [String] = []
 
-    /// The decoded texts in the first MiB, where mail programs put the bodies.
+    /// The decoded text parts in the message's first MiB, which is where mail programs put the bodies.
     func leadingTexts() throws(RequestError) -> [MessagePart] {
         try MessageText.all(in: message.file.prefix(1 << 20)).compactMap(\.text).map { text throws(RequestError) in
             try MessagePart(BodyFile(text: BodyText(text)), message.field)
@@ -33,7 +33,7 @@ extension MailRequest {
         raw = RawMail(message: message, header: try RawHeader(message))
     }
 
-    /// Amazon SES sends bounces to a raw message's `Return-Path`, unless the request names a sender.
+    /// Uses a raw message's `Return-Path` as the envelope sender, as Amazon SES does, unless the request specifies a sender.
     mutating func useReturnPath() throws(RequestError) {
         guard let path = raw?.header.fields({ $0 == "return-path" }).first?.value else { return }
         raw?.removedFields.append("return-path")
@@ -78,7 +78,7 @@ extension MailRequest {
             from = try author(in: raw.header)
         }
         subject = raw.header.fields { $0 == "subject" }.first.map { DecodedText.decoded($0.value) }
-        // Each copy gets its own recipient fields, and a signature would no longer match.
+        // Each copy gets its own recipient fields. An existing DKIM signature is dropped, because it would no longer match.
         let replaced = ["from", "to", "cc", "bcc", "subject", "received", "dkim-signature"] + raw.removedFields
         headers += raw.header.fields { !replaced.contains($0) && !$0.hasPrefix("content-") }
             .map { ($0.name, DecodedText.decoded($0.value)) }

@@ -31,7 +31,7 @@ package final class TemplateLibrary: Sendable {
 
     /// Checks a template before it is saved.
     ///
-    /// - Parameter layout: The content of the layout that it names; nil if there is no such template.
+    /// - Parameter layout: The layout template that `content` refers to; nil if there is no such template.
     package static func validate(_ content: TemplateContent, layout: TemplateContent?) throws(RequestError) {
         _ = try parse(content, "")
         try checkLayout(content, layout)

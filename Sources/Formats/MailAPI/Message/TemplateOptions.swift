@@ -6,14 +6,14 @@ internal import Tracking
 struct TemplateOptions: Sendable {
     /// Nil where templates are not available: for SMTP mail, and for Postmark's test token.
     var library: TemplateLibrary?
-    /// The template's name or ID, and the request's field that has it.
+    /// The template's name or ID, and the request field that specified it.
     private(set) var reference: (name: String, field: String)?
     var version: String?
     /// The JSON objects with the template's data. A later object's members replace those of an earlier one.
     private(set) var data: [(node: JSONNode, field: String)] = []
     /// Data that does not come from JSON.
     var values: [(name: String, value: TemplateValue)] = []
-    /// As at SendGrid, use the template's subject and bodies, and insert the request's at `<%subject%>` and `<%body%>`.
+    /// As at SendGrid, the template wraps the request's subject and bodies, which replace `<%subject%>` and `<%body%>`.
     var wrapsRequest = false
     /// Whether to generate a plain-text body from the HTML if the template has none.
     var derivesText = false

@@ -9,7 +9,7 @@ struct TrackingOptions: Sendable {
     /// Baton's own placeholder for the unsubscribe link, in mail that belongs to a mailing list.
     static let placeholder = "{{unsubscribe_url}}"
     private static let maximumName = 100
-    /// The limit on unsubscribe placeholders, as each costs a search of the content. It exceeds the total that providers define.
+    /// The limit on unsubscribe placeholders, each of which costs a search of the content. All providers together define fewer.
     static let maximumPlaceholders = 32
 
     /// The tracking switches; nil uses the configuration's default.
@@ -41,7 +41,7 @@ struct TrackingOptions: Sendable {
         if list == nil { (list, isListImplied) = ((MailingList.all, field), true) }
     }
 
-    /// Postmark's `TrackLinks`. Like the other switches, it ignores a value that it does not know.
+    /// Applies Postmark's `TrackLinks`. As with the other tracking options, an unknown value is ignored.
     mutating func setPostmarkLinks(_ value: String) {
         clicks =
             ["none": Clicks.none, "htmlandtext": .both, "htmlonly": .html, "textonly": .text][value.lowercased()]
@@ -66,7 +66,7 @@ package struct TrackingDefaults: Sendable {
 extension MailRequest {
     package var isListImplied: Bool { tracking.isListImplied }
 
-    /// Sets `plan` and `list`. Switches are ignored while tracking is off, but a request for an unsubscribe link is rejected.
+    /// Sets `plan` and `list`. While tracking is off, open and click options are ignored, and unsubscribe links are rejected.
     ///
     /// - Parameter defaults: Nil while tracking is off.
     mutating func planTracking(_ defaults: TrackingDefaults?) throws(RequestError) {

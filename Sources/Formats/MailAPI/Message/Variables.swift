@@ -34,7 +34,7 @@ struct Variables: Sendable {
         size += name.utf8.count + value.utf8.count + 64
     }
 
-    /// Adds an object's members, with names like `order.number` for nested ones. Non-empty lists are skipped, so using one fails.
+    /// Adds an object's members, naming nested ones like `order.number`. Non-empty lists get no value, so using one is an error.
     mutating func add(_ node: JSONNode, prefix: String = "") throws(RequestError) {
         guard case .object(let members) = node else {
             if node.isEmpty { return }
@@ -75,7 +75,7 @@ struct Variables: Sendable {
             "\(name) has no value\(recipient.isEmpty ? "" : " for \(recipient)"); baton substitutes plain values only")
     }
 
-    /// Substitutes in a short text. Bodies are filled in while they are written.
+    /// Replaces the placeholders in a short text. Those in bodies are replaced later, while the message is written.
     func filled(_ text: String, limit: Int = HeaderText.maximumValue) throws(RequestError) -> String {
         guard !text.isEmpty else { return text }
         var reader = PlaceholderReader(BodyFile(text: BodyText(Array(text.utf8))), syntax)

@@ -37,7 +37,7 @@ struct MailgunAPI: MailAPI {
         if mail.template.reference != nil, let data = try form.single("t:variables"), !data.value.isEmpty {
             mail.template.addData(try JSONNode(document: data.value, data.name), data.name)
         }
-        // `t:text` asks for a text version of the HTML, which Baton does not derive. Mailgun ignores `sender`.
+        // Ignore the other `t:` options (`t:text` asks for text derived from the HTML), and `sender`, which Mailgun ignores too.
         _ = form.all { $0.hasPrefix("t:") || $0 == "sender" }
         if let variables = try form.single("recipient-variables"), !variables.value.isEmpty {
             try mail.personalize(

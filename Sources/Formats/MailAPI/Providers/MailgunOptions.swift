@@ -6,11 +6,11 @@ enum MailgunOptions {
         case tag, variables, recipientVariables, deliveryTime, testMode, requireTLS, suppressHeaders
         case templateName, templateVersion, templateVariables
         case tracking, clicks, opens, pixelAtTop
-        /// Options that Baton ignores: IP pools, signing, archiving, and scheduling by data that it does not have.
+        /// Options that Baton ignores: IP pools, signing, archiving, and scheduling that needs data such as recipients' time zones.
         case ignored
     }
 
-    /// The name after `o:`, the name after `X-Mailgun-`, and the meaning.
+    /// Each option's name as a form field (after `o:`) and as a header field (after `X-Mailgun-`).
     private static let all: [(field: String?, header: String, option: Option)] = [
         ("tag", "tag", .tag), (nil, "variables", .variables), (nil, "recipient-variables", .recipientVariables),
         ("deliverytime", "deliver-by", .deliveryTime), ("testmode", "drop-message", .testMode),

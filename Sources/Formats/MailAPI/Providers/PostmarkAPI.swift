@@ -86,8 +86,8 @@ struct PostmarkAPI: MailAPI {
         do throws(RequestError) {
             (mail.to, mail.cc, mail.bcc) = try (fields.mailboxes("To"), fields.mailboxes("Cc"), fields.mailboxes("Bcc"))
         } catch var error {
-            // Anymail reads Postmark's 'invalid address' wording as 'the other recipients succeeded', but here the whole message
-            // fails. Clearing `addresses` avoids that wording if there are other recipients.
+            // The Anymail library takes Postmark's 'invalid address' wording to mean that the other recipients succeeded, but Baton
+            // rejects the whole message. So if there are other recipients, clear `addresses` to avoid that wording.
             let all = try fields.texts("To") + fields.texts("Cc") + fields.texts("Bcc")
             if all.map(\.trimmingBlanks) != error.addresses { error.addresses = nil }
             throw error
@@ -136,7 +136,7 @@ struct PostmarkAPI: MailAPI {
             + "generated a hard bounce, a spam complaint, or a manual suppression."
     }
 
-    /// The error message, in Postmark's wording for the errors whose text clients match.
+    /// The error message. It uses Postmark's wording for the errors that clients recognise by their text.
     private static func wording(_ error: RequestError) -> String {
         switch (error.kind, error.addresses) {
         case (.suppressedRecipient, let addresses?):

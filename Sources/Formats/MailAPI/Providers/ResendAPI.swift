@@ -76,8 +76,8 @@ struct ResendAPI: MailAPI {
         return attachment
     }
 
-    /// Reads an attachment's content, which may be base64; a list of numbers, as the Go and Ruby SDKs send it; such a
-    /// list in `data`, as Node writes a `Buffer`; or plain text, as Laravel sends an invitation.
+    /// Reads an attachment's content, which may be base64, a list of bytes (Go and Ruby SDKs), an object with such a list in `data`
+    /// (a Node `Buffer`), or plain text (calendar invitations from Laravel).
     private func content(_ file: inout ObjectReader, mayBePlain: Bool) throws(RequestError) -> MessagePart {
         let field = file.path("content")
         var content = file.member("content")

@@ -89,7 +89,7 @@ struct SESAPI: MailAPI {
         try simple.end()
     }
 
-    /// Reads `{ Data, Charset }`. The data is UTF-8, like all JSON, and is sent as such.
+    /// Reads a `{ Data, Charset }` object. `Charset` is ignored: the data is UTF-8, like all JSON, and is sent as UTF-8.
     private func content<Value>(
         _ name: String, of fields: inout ObjectReader, read: (inout ObjectReader) throws(RequestError) -> Value?
     ) throws(RequestError) -> Value? {
@@ -112,7 +112,7 @@ struct SESAPI: MailAPI {
         }
     }
 
-    /// Reads a template. Returns the default values of its placeholders for inline content; nil for a stored template.
+    /// Reads a template. For an inline template, returns the default values of its placeholders; for a stored one, nil.
     private func readTemplate(_ template: inout ObjectReader, into mail: inout MailRequest) throws(RequestError)
         -> Variables?
     {
@@ -242,7 +242,7 @@ struct SESAPI: MailAPI {
         }
     }
 
-    /// The error message. It starts with Amazon's wording for the errors whose text clients match.
+    /// The error message. It starts with Amazon's wording for the errors that clients recognise by their text.
     static func wording(_ error: RequestError) -> String {
         switch error.kind {
         case .wrongKey: "The security token included in the request is invalid: \(error.sentence)"

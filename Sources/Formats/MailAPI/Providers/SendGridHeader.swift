@@ -38,7 +38,7 @@ struct SendGridHeader: Sendable {
         try fields.end()
         guard !recipients.isEmpty || !header.substitutions.isEmpty || !header.sections.isEmpty || !header.times.isEmpty
         else { return }
-        // As at SendGrid, these replace the message's own `To`, which is only a placeholder.
+        // As at SendGrid, the recipients in `X-SMTPAPI` replace the message's own `To`, which is only a placeholder.
         if !recipients.isEmpty { mail.to = recipients }
         try mail.personalize(by: .sendGrid(header))
     }
@@ -121,7 +121,7 @@ extension Variables {
         }
         let filled = try expanded(sections, by: self)
         try self.init(literal: filled + expanded(substitutions, by: Variables(literal: filled, field)), field)
-        // Each copy processes all sections again, so their full size counts even if little of them is used.
+        // Each copy processes all sections again, so their full size counts towards the request's limits, even if few are used.
         size = max(size, sections.reduce(0) { $0 + $1.value.utf8.count + 64 })
     }
 }

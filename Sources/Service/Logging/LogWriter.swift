@@ -6,7 +6,7 @@ internal import Platform
 package import Primitives
 internal import Synchronization
 
-/// Formats and writes the log on its own thread, so that a blocked reader never delays mail (`logs.md`, 'Log lines').
+/// Formats and writes the log on its own thread, so that a stalled log consumer never delays mail (`logs.md`, 'Log lines').
 package final class LogWriter: Sendable {
     package enum Level: Int, Hashable, Comparable, Sendable {
         case debug, info, warning, error
@@ -29,7 +29,7 @@ package final class LogWriter: Sendable {
         }
     }
 
-    /// How many entries may be queued while the log's reader is blocked. Further ones are dropped.
+    /// How many entries may be queued while the log's consumer is not reading. Further entries are dropped.
     private static let limit = 200_000
     /// Formatted text is flushed when it reaches this many bytes.
     private static let written = 256 << 10

@@ -8,7 +8,7 @@ package struct Rejection: Sendable {
     /// An SMTP reply code, or an HTTP status.
     package var code: Int
     package var reason: String
-    /// Empty for the null sender; nil if the client has not named one.
+    /// The envelope sender: empty for the null sender, and nil if the client has not given one.
     package var sender: String?
     package var recipients: [Address] = []
 

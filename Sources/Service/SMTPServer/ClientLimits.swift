@@ -15,7 +15,7 @@ struct ClientIdentity {
         case untrusted
     }
 
-    /// The peer, or the client that a balancer named.
+    /// The connection's peer or, behind a load balancer, the client address from the PROXY header.
     let address: SocketAddress
     let trust: Trust
     /// The key for per-client limits; nil for balancers and proxies, which are not counted.
@@ -33,7 +33,7 @@ struct ClientIdentity {
 }
 
 extension IPAddress {
-    /// The unit that counts as one client: an IPv4 address, or an IPv6 /64, the smallest assignment (RFC 6177 §2).
+    /// The key under which per-client limits count this address: IPv4 as is, IPv6 by /64, the smallest assignment (RFC 6177 §2).
     package var network: String {
         guard case .v6(let high, _, _) = self else { return description }
         return "\(IPAddress.v6(high: high, low: 0, scope: 0))/64"
@@ -53,7 +53,7 @@ extension SMTPServer {
         return settings.maximumConnectionsPerAddress ?? standard
     }
 
-    /// The rejection, or nil if the connection is admitted. It is then counted until `leave`.
+    /// The rejection, or nil if the connection is admitted. An admitted connection counts against the limits until `leave`.
     func connectionLimitReply(for identity: ClientIdentity) -> Reply? {
         connectionLimitReply(for: identity, besides: connectionCount)
     }

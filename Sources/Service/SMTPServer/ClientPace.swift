@@ -3,13 +3,13 @@ internal import Primitives
 /// The timeouts for a client. They apply to a whole command or message, so trickling bytes does not extend them. Slow
 /// but genuine clients get the times of RFC 5321 §4.5.3.2.
 ///
-/// Only time spent waiting for the client counts, so a slow disk does not use up its time.
+/// Only time spent waiting for the client counts, so a slow disk on the server cannot make the client time out.
 struct ClientPace {
     /// The timeout for a command, counted from the previous reply (§4.5.3.2.7).
     static let command = Duration.minutes(5)
     /// The timeout for each read of content (§4.5.3.2.5). A whole message may take this long plus `slowest` per byte.
     static let block = Duration.minutes(3)
-    /// The time that a byte of content may take on average: 500 bytes a second.
+    /// The longest average time per byte of content, which corresponds to a minimum rate of 500 bytes a second.
     static let slowest = Duration.milliseconds(2)
     /// How long after `maximumSessionAge` a transaction that began earlier may continue.
     static let transaction = Duration.hours(2)

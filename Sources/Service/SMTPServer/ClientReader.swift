@@ -14,7 +14,7 @@ final class ClientReader: @unchecked Sendable {
     var message: ArrivingMessage?
     /// The bytes of a BDAT chunk that `receive` has yet to read. Nil if the message is sent with DATA.
     var restOfChunk: UInt64?
-    /// The session's activity for crash records, copied because `receive` may run in a task of another loop.
+    /// A copy of the session's `Activity` for crash records. It is needed because `receive` may run in a task on another loop.
     var activity = Activity()
 
     func read(from connection: Connection, until end: Instant) async throws(ConnectionError) {
@@ -38,7 +38,7 @@ final class ClientReader: @unchecked Sendable {
         try await read(from: connection, until: end)
     }
 
-    /// Feeds content to `message`. Returns true at the final dot or the chunk's end, and false when the message needs room.
+    /// Feeds content to `message`. Returns true at the final dot or the chunk's end, and false if `makeRoom` must be called first.
     func receive(
         from connection: Connection, until end: Instant, _ pipeline: Pipeline
     ) async throws(ConnectionError) -> Bool {

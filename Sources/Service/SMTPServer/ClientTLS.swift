@@ -3,11 +3,11 @@ package import EventLoop
 internal import Primitives
 internal import SMTP
 
-/// The TLS settings for clients: the server's certificates, the checks of client certificates, and which of those
-/// permit relaying. It is rebuilt at each reload; open sessions keep the settings that they started with.
+/// The TLS settings for clients: the server's certificates, how client certificates are checked, and which client certificates
+/// permit relaying. The settings are rebuilt at each reload; open sessions keep the ones that they started with.
 package struct ClientTLS: Sendable {
     package private(set) var server: TLSServerContext
-    /// One context per profile in use. Each has its own ticket keys, so a weak session cannot resume on a strict listener.
+    /// One context per TLS profile. Separate ticket keys stop a session with weak settings from resuming on a strict listener.
     private var contexts: [TLSServerProfile: TLSServerContext] = [:]
     private let checks: [HostPort: TLSClientCheck]
     private let relayFrom: CertificateList

@@ -42,8 +42,8 @@ extension SMTPSession {
         }
     }
 
-    /// Sends a challenge and returns the response. Nil if the client cancelled or sent an invalid line, which has then
-    /// been answered.
+    /// Sends a challenge and returns the client's response. If the client cancels or sends an invalid line, this method sends the
+    /// error reply and returns nil.
     private func ask(_ challenge: String) async throws -> String? {
         write(session.challenge(challenge))
         let action = try await nextAction()
@@ -53,8 +53,8 @@ extension SMTPSession {
         return nil
     }
 
-    /// The session's login with its present settings; nil if it is no longer valid. It notes the secret's use, and does
-    /// not access `session`.
+    /// The session's login with its current settings; nil if the login is no longer valid. It records that the secret was used. It
+    /// must not access `session`, because it can be called while `session` is being mutated.
     func validLogin() -> Login? {
         if let loginCheck, loginCheck.reloads == server.logins.reloads, Clock.instant() < loginCheck.until {
             return login
@@ -86,7 +86,7 @@ extension SMTPSession {
 
     private var guesser: IPAddress? { identity.trust == .balancer ? nil : client.address }
 
-    /// - Parameter password: Nil with SCRAM, which does not reveal it.
+    /// - Parameter password: Nil with SCRAM, in which the client does not send its password.
     private func refuseLogin(_ name: String, _ logins: Logins, password: String? = nil) async throws {
         // Postmark's clients send the key as the user name too, and it must not reach the log.
         let mayBeKey =

@@ -29,10 +29,10 @@ final class Logins {
     private let node: any NodeGateway
     private let worker: WorkThread
     private var fileUsers: [String: User] = [:]
-    /// Created on first use, because the file can have 100,000 users.
+    /// The logins of the users in the users file. Each is created on first use, because the file can have 100,000 users.
     private var fileLogins: [String: [Login]] = [:]
     private(set) var reloads = 0
-    /// By name, with the current secret first.
+    /// The stored users' logins by user name, each list with the current secret first.
     private var storedUsers: [String: [Login]] = [:]
     private var keys: [String: [Login]] = [:]
     private var keysByHash: [String: Login] = [:]
@@ -61,14 +61,14 @@ final class Logins {
         proven.removeAll()
     }
 
-    /// A stored user overrides one in the file, and both override a key.
+    /// The logins with this name. A stored user overrides a user in the users file, and both override an API key.
     func logins(named name: String) -> [Login] {
         if let known = storedUsers[name] ?? fileLogins[name] { return known }
         fileLogins[name] = fileUsers[name].map { [Login($0)] }
         return fileLogins[name] ?? keys[name] ?? []
     }
 
-    /// The present settings of a session's login; nil if it or its secret was removed.
+    /// The login with its current settings; nil if its user, key or secret has been removed.
     func refreshed(_ login: Login) -> Login? {
         if let key = keysByHash[login.hash] { return key }
         if let stored = storedUsers[login.name] { return stored.first { $0.hash == login.hash } }
@@ -92,7 +92,7 @@ final class Logins {
     /// Nil for a mechanism that cannot be used on this connection.
     func exchange(_ mechanism: String, on connection: Connection, offersBinding: Bool) async throws -> ServerExchange? {
         guard let mechanism = ServerExchange.Mechanism(rawValue: mechanism) else { return nil }
-        // Pass channel binding data only if it was offered. GNU SASL would otherwise reject capable clients as a downgrade.
+        // Give GNU SASL the channel binding data only if the listener offers binding, or it rejects capable clients as downgraded.
         let binding = offersBinding ? try await connection.channelBinding() : nil
         if mechanism == .scramSHA256Plus, binding == nil { return nil }
         return ServerExchange(
@@ -131,8 +131,8 @@ final class Logins {
 
     /// - Parameters:
     ///   - client: Nil for a balancer, which stands for many clients and is delayed but never banned.
-    ///   - password: Nil with SCRAM, which does not reveal it.
-    /// - Returns: How long the answer is held back.
+    ///   - password: Nil with SCRAM, in which the client does not send its password.
+    /// - Returns: How long to delay the reply to this failed login.
     func failed(_ name: String, password: String?, from client: IPAddress?) -> Duration {
         guard let address = client?.network else { return .seconds(1) }
         let (delay, isBanned) = failures.failed(from: address, guess: [name, password].hashValue, at: Clock.instant())

@@ -48,8 +48,8 @@ extension ProxiedConnection {
 }
 
 extension ClientOverride {
-    /// The client's address; nil until XCLIENT names it. An address that the proxy reports as unavailable gives no
-    /// rights.
+    /// The client's address; nil until XCLIENT gives one. If the proxy reports the address as unavailable, the result is a
+    /// placeholder that matches no trusted network.
     var client: SocketAddress? {
         switch address {
         case .absent: nil

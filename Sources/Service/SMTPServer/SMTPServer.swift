@@ -31,8 +31,8 @@ package final class SMTPServer: @unchecked Sendable {
     let logins: Logins
     /// The number of connections that the file descriptor limit allows. More could leave no descriptor for a journal.
     private var room: Int
-    /// The addresses are bound, but connections are refused until the node is first ready, so that balancers and clients
-    /// use another node.
+    /// Whether some addresses are bound but not listening yet. They refuse connections until the node first becomes ready, so that
+    /// load balancers and clients use another node.
     package private(set) var isToOpen = false
     package private(set) var refusals: [RefusalKey: UInt64] = [:]
     private var places: [Place] = []
@@ -49,7 +49,7 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// The most rejected connections that stay open for the client to read the reply. In a flood, the others close at once.
     private static let maximumPendingRejections = 1000
-    /// A balancer sends its header with the first packet.
+    /// The timeout for a PROXY header. It is short, because a load balancer sends the header in its first packet.
     private static let proxyHeaderTimeout = Duration.seconds(5)
 
     /// One listening address. A reload changes its settings for later connections.
@@ -78,7 +78,7 @@ package final class SMTPServer: @unchecked Sendable {
         logins = Logins(secret: loginSecret, node: node, worker: loginWorker)
     }
 
-    /// Also affects sessions that have already logged in.
+    /// Replaces all users and keys. The change also applies to sessions that have already logged in.
     package func replaceUsers(with fileUsers: [String: User], stored: [Login], keys: [Login]) {
         logins.reload(fileUsers, users: stored, keys: keys)
     }
@@ -182,7 +182,7 @@ package final class SMTPServer: @unchecked Sendable {
         return ClientIdentity(address, mayRelay(address.address) ? .trusted : .untrusted)
     }
 
-    /// The peer, or the client that a balancer names; nil if the connection closed or was rejected.
+    /// Identifies the client, from the peer address or a balancer's PROXY header; nil if the connection closed or was rejected.
     private func identity(of connection: Connection, at place: Place) async -> ClientIdentity? {
         let peer = connection.peer
         guard let address = peer.address,

@@ -16,7 +16,7 @@ final class SMTPSession {
     enum End: Error { case closed }
 
     let connection: Connection
-    /// The peer, or the client that a balancer or proxy named.
+    /// The connection's peer, or the real client as reported by a PROXY header or XCLIENT.
     private(set) var identity: ClientIdentity { didSet { clientName = identity.address.description } }
     /// The client's address as text, cached because every message records it.
     private(set) var clientName: String
@@ -36,9 +36,9 @@ final class SMTPSession {
     var quarantine: SessionQuarantine
     /// Resumes the session when the tarpit delay of a reply ends.
     var pause: UnsafeContinuation<Void, Never>?
-    /// The recipients of this transaction that are counted in `server.memory`.
+    /// The number of this transaction's recipients that are counted in `server.memory`.
     private var recipients = 0
-    /// A RCPT command stays in the input while these keys are looked up in the store, and is then handled with the result.
+    /// The suppression keys that the current RCPT needs from the store. The command stays in the input until `lookedUp` is set.
     private var keysToLookUp: [String] = []
     private var lookedUp: StoredSuppressions?
     let listener: Configuration.Listener
@@ -52,7 +52,7 @@ final class SMTPSession {
     var chunked: ArrivingMessage?
     /// The current command, for the log.
     var stage: StaticString = "command"
-    /// The address in the command that was just rejected, for the log. `rejectedSender` is from the last rejected MAIL.
+    /// For the log: the address in the command that was just rejected, and the sender and reply of the last rejected MAIL.
     var rejectedPath: Address?
     var rejectedSender: String?
     var rejectedMail: Reply?
@@ -209,7 +209,7 @@ final class SMTPSession {
         return connection.input.withUnreadBytes { quarantine.refusal(of: .init(rebasing: $0[line]), in: session) }
     }
 
-    /// Must not access `session`, because it is called while that is being mutated.
+    /// The rejection for MAIL, or nil. It must not access `session`, because it is called while `session` is being mutated.
     private func senderReply(for sender: Address?) -> Reply? {
         if let refusal = server.node.admission() { return refusal }
         if login != nil {
@@ -265,12 +265,12 @@ final class SMTPSession {
         try close(.tooSlow)
     }
 
-    /// The deadline for reads that follows from the session's maximum age, however fast the client is.
+    /// The latest deadline for any read. It enforces the session's maximum age, even if the client never times out.
     var readLimit: Instant {
         maximumAge.map { openedAt + $0 + (session.isIdle ? .zero : ClientPace.transaction) } ?? .distantFuture
     }
 
-    /// Why no further transaction may begin. The current one is always completed first.
+    /// The reply that ends the session if no further transaction may begin; otherwise nil. An open transaction is completed first.
     private var ending: Reply? {
         if let expiry = expiry(after: maximumAge) { return expiry }
         if followsAcceptedMessage, server.drainStage >= .endingAfterMessages { return .shuttingDown }
@@ -283,7 +283,7 @@ final class SMTPSession {
         server.settings.maximumSessionAge ?? (session.mayRelay ? nil : Self.untrustedLimits.age)
     }
 
-    /// The reply that ends a drained or too old session. It is called while `session` is being mutated, so must not access it.
+    /// The reply that ends a drained or expired session. It must not access `session`, which is being mutated during the call.
     private func expiry(after age: Duration?) -> Reply? {
         if server.drainStage == .closed { return .shuttingDown }
         return age.flatMap { Clock.instant() - openedAt >= $0 ? .sessionTooOld : nil }
@@ -316,7 +316,7 @@ final class SMTPSession {
         case .startOver(let override): try startOver(override)
         case .startTLS(let reply): try await startTLS(reply)
         case .authenticate(let mechanism, let initial): try await logIn(by: mechanism, initial: initial)
-        // Only the login exchange gets this action, and handles it itself.
+        // This action occurs only during AUTH, where `ask` consumes it before it gets here.
         case .respond: break
         case .close(let reply):
             if reply.code >= 400 { note(reply, stage) }
@@ -367,8 +367,8 @@ final class SMTPSession {
         }
         quarantine.rename(client.host)
         var policy = session.policy
-        // The proxy may now forward the client's own commands, so XCLIENT stays allowed only if that client is itself a
-        // listed proxy and has no login.
+        // The proxy may now forward the client's own commands. So keep XCLIENT allowed only if the client is itself listed as a
+        // proxy and has no login.
         if override.address != .absent || override.login != .absent {
             policy.allowsXClient =
                 override.login.value == nil && listener.xclient.contains(override.client?.address)

@@ -68,7 +68,7 @@ extension SMTPSession {
             try await reader.receive(from: connection, until: end, pipeline)
         }
         do throws(ConnectionError) {
-            // Untrusted clients are read on this loop, because `endIfTooSlowForCrowd` checks their data rate from here.
+            // Read untrusted clients on the session's own loop, because `endIfTooSlowForCrowd` checks their data rate there.
             while try await !(isUntrusted ? receive(connection) : connection.withSocket(receive)) {
                 await message.makeRoom()
             }
@@ -141,7 +141,7 @@ extension SMTPSession {
         return (isTracked || message.hasOptionFields) && envelope.reversePath != nil && session.mayRelay
     }
 
-    /// Nil if the message needs no special handling.
+    /// Submits the message through the sending API, and returns the reply. Nil if the message can take the normal SMTP path.
     private func obeyControlHeaders(
         of message: ArrivingMessage, _ envelope: Envelope, _ account: User?
     ) async throws(ArrivingMessage.Refusal) -> Reply? {

@@ -3,7 +3,7 @@ package import Primitives
 internal import SMTP
 internal import Submission
 
-/// How far a drain has got with the SMTP clients. Each stage includes the earlier ones.
+/// The stages in which a draining node ends its SMTP sessions. Each stage includes the earlier ones.
 ///
 /// SMTP has no way to ask a client to reconnect, and most applications lose the message whose MAIL gets a 421. So a session
 /// is left alone for as long as possible, and is then ended at the point where its client is most likely to recover.
@@ -11,13 +11,13 @@ package enum DrainStage: Comparable, Sendable {
     case serving
     /// The node reports that it is not ready, and changes nothing else.
     case announced
-    /// The load balancers have noticed the drain. Idle sessions end.
+    /// The load balancers have noticed the drain, so idle sessions are closed.
     case noticed
     /// A session ends when its client checks the connection with NOOP or RSET.
     case endingAtChecks
     /// A session ends right after its next message, when a client that pauses between messages is least likely to be sending.
     case endingAfterMessages
-    /// No transaction begins.
+    /// The listeners are closed, and no new transaction may begin.
     case closed
 }
 
@@ -29,7 +29,7 @@ package struct BusySession: Sendable {
 }
 
 extension SMTPServer {
-    /// Moves to this stage, and ends the sessions that it allows to end now.
+    /// Advances the drain to this stage, and closes the idle sessions that the stage allows to be closed.
     package func drain(to stage: DrainStage = .closed) {
         drainStage = stage
         guard drainStage >= .noticed else { return }
@@ -41,7 +41,7 @@ extension SMTPServer {
         for session in sessions.values { session.endIfIdle(at: now) }
     }
 
-    /// The drain has timed out: clients that are in the middle of a message get 421 too.
+    /// Sends 421 even to clients that are in the middle of a message. Call it when the drain has timed out.
     package func interruptSessions() {
         for session in sessions.values { session.interrupt() }
     }
@@ -50,7 +50,7 @@ extension SMTPServer {
         isReadingProxyHeaders || sessions.values.contains { $0.openedAt <= time }
     }
 
-    /// Oldest first. A balancer's checks are left out.
+    /// The oldest `limit` sessions that were opened by `time`, and their total number. Load balancers' health checks are left out.
     package func busySessions(openedBy time: Instant, limit: Int) -> (first: [BusySession], count: Int) {
         let all = sessions.values.filter { $0.openedAt <= time && $0.identity.trust != .balancer }
         let first = all.sorted { $0.openedAt < $1.openedAt }.prefix(limit).map {
@@ -70,7 +70,7 @@ extension SMTPSession {
         if isClosed || reader.pauses.isIdle(since: since, at: now) { interrupt() }
     }
 
-    /// Closes the session with 421, unless its message is being committed: that client must learn the outcome.
+    /// Closes the session with 421, unless its message is being committed, in which case the client must get the result.
     fileprivate func interrupt() {
         guard isWaitingForCommand || reader.message != nil else { return }
         write(.shuttingDown)
@@ -87,7 +87,7 @@ extension SMTPSession {
             write(.shuttingDown)
         } else if verb.elementsEqual("RSET".utf8), followsAcceptedMessage {
             // Close without the 421 of RFC 5321 §3.8: PHPMailer ignores the reply to this RSET, and reconnects only after end of
-            // stream. An RSET after a rejection is left alone, because Django sends one then and never reconnects.
+            // stream. An RSET after a rejection does not end the session, because Django sends such an RSET and never reconnects.
         } else {
             return false
         }

@@ -54,7 +54,7 @@ extension SMTPSession {
 }
 
 extension Reply {
-    /// X.7.X is the status for security and policy (RFC 3463 §3.8).
+    /// Whether the enhanced status code is X.7.X, the class for security and policy (RFC 3463 §3.8).
     var isAboutAccess: Bool { enhanced?.subject == 7 }
 }
 

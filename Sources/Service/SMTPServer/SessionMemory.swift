@@ -1,4 +1,4 @@
-/// Counts what all sessions together hold in memory. With `maximumConnections` (10,000) open, every state is bounded:
+/// Counts what all sessions together hold in memory. Each of up to `maximumConnections` (10,000) sessions has these limits:
 ///
 /// | a session that | holds at most |
 /// | --- | --- |

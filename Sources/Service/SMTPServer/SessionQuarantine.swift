@@ -2,7 +2,7 @@ internal import Crashes
 internal import Primitives
 internal import SMTP
 
-/// Names an SMTP transaction in the crash record, and recognises its retry.
+/// Identifies the current SMTP transaction in the crash record, and rejects the retry of one that crashed a node.
 ///
 /// A submission is identified by the client's address, the transaction's commands so far and, once the message is complete,
 /// its size. The content is left out, because many clients retry with a new `Date` and `Message-ID`.
@@ -16,13 +16,13 @@ struct SessionQuarantine {
         self.quarantine = quarantine
     }
 
-    /// A proxy has named the real client.
+    /// Switches to the real client's address, after a proxy has sent it with XCLIENT.
     mutating func rename(_ client: String) {
         scope.name(client)
         digest = ItemDigest(client: client)
     }
 
-    /// Nil if the command may be handled.
+    /// Adds a command to the digest. Returns the rejection if the transaction so far is quarantined, and otherwise nil.
     mutating func refusal(of line: UnsafeRawBufferPointer, in session: borrowing ServerSession) -> Reply? {
         if session.isIdle { digest.reset() }
         // The digest is shown as the quarantine id, so keep passwords out of it. AUTH is the only command that begins with A.

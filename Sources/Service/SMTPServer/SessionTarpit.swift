@@ -4,7 +4,7 @@ internal import SMTP
 
 /// Defences against clients that talk before the greeting, or that make many errors.
 extension SMTPSession {
-    /// Long enough to catch a client that talks at once, and too short for other clients to notice.
+    /// The delay before the greeting: long enough to catch a client that sends at once, and too short for others to notice.
     private static let silenceBeforeGreeting = Duration.milliseconds(100)
 
     /// Rejects an untrusted client that talks before the greeting. Real mail software waits for it (RFC 5321 §4.3.1).

@@ -10,20 +10,20 @@ internal import Synchronization
 ///
 ///     receive (memory, then the spool) → repair → authorize → rewrite → encode and hash for DKIM → journal
 ///
-/// The steps after the first start when the message is complete. The owner calls `release` on every path.
+/// The steps after receiving start only when the message is complete. The caller must always call `release`, even after an error.
 package final class ArrivingMessage {
     /// The most bytes to pass to `feed` at once, so that pieces stay below the size limit of a journal frame.
     package static let slice = 64 << 10
     /// Larger messages go to the spool while they arrive.
     static let spoolThreshold = Node.inlineLimit - slice
-    /// The part of a report that is kept, in bytes. The machine-readable part precedes the returned message.
+    /// How many bytes of an incoming bounce or complaint are kept. Its machine-readable part precedes the returned message.
     static let reportLimit = 1 << 20
 
     package enum Purpose {
         case mail, report
         /// Submitted over HTTP: Bcc is removed regardless of `keepBcc`.
         case request
-        /// Already signed and fingerprinted when it was first accepted.
+        /// An imported message, which was signed and fingerprinted when it was first accepted.
         case imported
     }
 
@@ -33,7 +33,7 @@ package final class ArrivingMessage {
     private let purpose: Purpose
     /// Whether `smtp.foreignFrom` applies to an unauthorized From address. Set for SMTP mail that goes through the sending API.
     var followsSMTPAuthorRule = false
-    /// The content is returned inline whatever its size, because a producer writes it to its own journal.
+    /// Keeps the content in memory whatever its size. Set for a producer, such as a broadcast, which writes its own journal.
     var staysInMemory = false
     private let rewrite: Configuration.Rewrite?
     private var collector: ContentCollector
@@ -70,7 +70,7 @@ package final class ArrivingMessage {
         hold(content.tail.capacity)
     }
 
-    /// Frees the spool, and the journal's frames unless the message was submitted.
+    /// Frees the message's spool space. If the message was not submitted, also aborts the stream that it began in the journal.
     package func release() {
         if let begun = stream.take() { pipeline.node.abortStream(begun) }
         pipeline.spool.release(content.extents)
@@ -108,13 +108,13 @@ package final class ArrivingMessage {
 
     /// Updates `Pipeline.contentInMemory`, and returns whether more content can be fed before `makeRoom` must be called.
     ///
-    /// This and `feed` may run on another thread, while the owner waits.
+    /// This method and `feed` may run on another thread, while the task that owns the message is suspended.
     package func hasRoom() -> Bool {
         hold(content.tail.capacity)
         return !collector.isRefused && loss == nil && content.tail.count <= pipeline.contentShare
     }
 
-    /// Keeps memory bounded while more content arrives.
+    /// Moves the buffered content to the spool, or discards it if it is not needed, so that memory stays bounded.
     package func makeRoom() async {
         if collector.isRefused || loss != nil { return release() }
         hold(content.tail.capacity)
@@ -184,8 +184,8 @@ package final class ArrivingMessage {
         }
     }
 
-    /// If `names` is nil or the header has one of those fields, returns the repaired message without dot-stuffing and frees its
-    /// buffers. Otherwise returns nil. Call it before `end`.
+    /// Returns the repaired message without dot-stuffing, and frees the buffers that held it. Returns nil instead if `names` is
+    /// given and the header has none of those fields. Call it before `end`.
     package func content(ifHeaderHas names: [[UInt8]]?, _ envelope: Envelope) async throws(Refusal) -> RequestBody? {
         try await validate(envelope)
         var (bytes, extents) = ([UInt8](), content.extents[...])
@@ -215,7 +215,7 @@ package final class ArrivingMessage {
         }
         let originalAuthor = summary.author
         (content, summary) = original.extents.isEmpty ? repair() : await spool.repairThread.run(repair)
-        // Do not take a From added by the repair for the author: it is the envelope sender, which may vary by recipient (VERP).
+        // Keep the original author hash. A From that the repair added is the envelope sender, which may vary by recipient (VERP).
         summary.author = originalAuthor
         if let failure = content.failure { throw pipeline.refusal(for: failure) }
         if let reply = summary.refusal { throw Refusal(reply: reply) }
@@ -239,7 +239,7 @@ package final class ArrivingMessage {
         }
     }
 
-    /// Over SMTP a foreign author is accepted by default, because forwarders and mailing lists keep the original From.
+    /// Authorizes the From address. SMTP allows any by default, because forwarders and mailing lists keep the original From.
     private func authorize(
         _ originators: Originators, user: String, _ senders: PermittedSenders
     ) throws(Refusal) {

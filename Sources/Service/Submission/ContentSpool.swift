@@ -2,8 +2,8 @@ internal import Glibc
 internal import Platform
 internal import Synchronization
 
-/// Temporary storage for large messages until their last byte has arrived: only then is it known whether they need repair,
-/// which can change their first lines.
+/// Temporary storage for large messages until their last byte has arrived. They cannot be journaled earlier, because a defect near
+/// the end may require a repair that changes the first lines.
 ///
 /// All sessions share one unlinked file in the data directory, divided into slots, so a message costs no descriptor and a crash
 /// leaves nothing behind. Nothing is synced, since no message in it has been acknowledged. `write` and `read` block.

@@ -3,8 +3,8 @@ package import Node
 package import Primitives
 package import SMTP
 
-/// Submits SMTP mail through the sending API, as if it were an HTTP request. This applies to mail that is tracked, has `X-Baton-`
-/// options, or has providers' control headers such as `X-SMTPAPI` and comes from a user with `providerHeaders`.
+/// Submits SMTP mail through the sending API, as if it were an HTTP request. This applies to tracked mail, to mail with `X-Baton-`
+/// options, and to mail with a provider's control headers, such as `X-SMTPAPI`, from a user with `providerHeaders`.
 package protocol ControlHeaderHandler: Sendable {
     /// The lower-case names of the providers' control header fields.
     func fieldNames(isTracking: Bool) -> [[UInt8]]
@@ -18,7 +18,7 @@ package protocol ControlHeaderHandler: Sendable {
 package struct ControlledMail: Sendable {
     /// Not dot-stuffed. A large message is mapped from a file.
     package var content: RequestBody
-    /// The header lies within this many bytes.
+    /// An upper bound on the header's size, in bytes.
     package var headerSize: Int
     package var envelope: Envelope
     /// Nil for a trusted client that did not log in.

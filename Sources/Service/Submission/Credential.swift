@@ -19,7 +19,7 @@ package struct CredentialTerms: Codable, Hashable, Sendable {
     /// The networks from which clients may connect; nil permits any.
     package var networks: [String]?
     package var expires: Int64?
-    /// Nil follows the `tracking` section.
+    /// Whether to track opens and clicks; nil uses the default from the configuration's `tracking` section.
     package var trackOpens, trackClicks: Bool?
     /// Whether a key may log in over SMTP.
     package var smtp: Bool?
@@ -32,7 +32,7 @@ package struct CredentialTerms: Codable, Hashable, Sendable {
 package struct StoredSecret: Codable, Hashable, Sendable {
     /// A key's SHA-256, or a user's `StoredPassword`. It identifies the secret.
     package var hash: String
-    /// As in `SendingKey`.
+    /// The properties of the same names in `SendingKey`; nil for an SMTP user.
     package var accessKeyID, secret, password: String?
     /// When a rotated-out secret expires, in Unix milliseconds.
     package var until: Int64?
@@ -63,7 +63,7 @@ extension Credential {
         return "the \(Self.kind) \(name) may not be used from \(client)"
     }
 
-    /// A secret that expired a week ago no longer identifies a sender, so a leaked one cannot raise alerts forever.
+    /// Whether rejections of this secret count against its sender. They stop a week after expiry, so a leak cannot alert forever.
     package func identifiesSender(at now: WallTime) -> Bool { expiry.map { now - $0 < .days(7) } ?? true }
 
     /// The priority of a message of this sender. A message may lower the sender's priority, but not raise it.

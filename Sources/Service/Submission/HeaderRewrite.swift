@@ -36,7 +36,7 @@ extension Configuration.Rewrite {
         authors.last { $0.patterns.isEmpty || $0.patterns.matches(author) }?.address.completed(by: author)
     }
 
-    /// Has the effect of applying this entry and then the later one.
+    /// Combines two rules into one that has the effect of applying this rule and then `later`.
     fileprivate func followed(by later: Self) -> Self {
         var result = self
         let overridden = Set((later.removed + later.replaced.map(\.name)).map { $0.lowercased() })
@@ -59,7 +59,7 @@ extension Configuration.Rewrite {
         recipientDomains.isEmpty || recipientDomains.contains { $0.matches(recipient.domainKey.utf8) }
     }
 
-    /// Decides by a field's lower-case name and its value whether it is removed or replaced.
+    /// A predicate that says whether the rule removes or replaces a field, given the field's lower-case name and its value.
     private var removal: (String, ArraySlice<UInt8>) -> Bool {
         let names = Set((removed + replaced.map(\.name)).map { $0.lowercased() })
         let patterns = removed.filter { $0.utf8.contains(where: "*:".utf8.contains) }.map(Glob.init)

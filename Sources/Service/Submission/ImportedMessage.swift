@@ -14,16 +14,16 @@ package struct ImportedMessage: Sendable {
     package var user: String
     /// The whole message including its header, as in an `.eml` file.
     package var content: [UInt8]
-    /// Why it is to be held; nil to deliver it at once.
+    /// The reason for putting the message on hold; nil to deliver it at once.
     package var holdReason: String?
     /// Marks a held message as possibly delivered.
     package var isUncertain = false
     package var options = EnvelopeOptions()
     /// The list, tags and other stored fields, as `StoredField.exported` returns them.
     package var fields: [String] = []
-    /// Recorded in place of a client's address.
+    /// The text that is recorded as the client's address.
     package var client = "import"
-    /// Its id in this cluster, if the caller has allotted one.
+    /// The message's id in this cluster, if the caller has already allocated one.
     package var newID: MessageID?
 
     package init(

@@ -87,10 +87,10 @@ package struct IncomingMessage {
 }
 
 extension NodeGateway {
-    /// The accepted message of which this one is a retry, if any.
+    /// The id of the already accepted message with this fingerprint; nil if the message is not a retry.
     ///
-    /// It submits the message without its content. The node answers a retry without reading the content, and rejects
-    /// anything else.
+    /// The lookup is a submission without content. The node answers a retry without reading its content, and rejects any other such
+    /// submission.
     func original(of fingerprint: Fingerprint, _ envelope: Envelope, user: String, client: String) async -> MessageID? {
         // Stream 0 never exists, so the node cannot accept this as a new message.
         let submission = Submission(

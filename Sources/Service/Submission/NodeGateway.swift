@@ -7,8 +7,8 @@ package import Primitives
 package import SMTP
 package import Tracking
 
-/// Everything that the pipeline and SMTP sessions need from the node. Their targets cannot import `Relay`, so there is no
-/// other way to reach it. Call it on the pipeline's loop.
+/// The interface through which the pipeline and SMTP sessions reach the node. It is needed because their Swift targets cannot
+/// import `Relay`. Call it on the pipeline's loop.
 package protocol NodeGateway: AnyObject {
     // Admission. Each method returns the rejection, or nil.
     /// Whether the node can accept mail now.
@@ -37,30 +37,30 @@ package protocol NodeGateway: AnyObject {
     func abortStream(_ stream: StreamID)
     /// Returns once the message is committed or rejected. Until then the node watches for `client` to disconnect.
     func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer
-    /// The client missed the reply, so an identical message that follows is a retry.
+    /// Reports that the client missed the reply for this message, so that an identical submission counts as a retry.
     func submitterGone(_ id: MessageID)
 
     // Limits that are shared by the cluster.
-    /// Whether one more message fits, as far as this node knows.
+    /// Whether the quota allows one more message, according to this node's counts.
     func check(_ quota: Quota) -> HourlyUse.Taken
-    /// Counts messages against the quota, if they fit.
+    /// Counts messages against the quota, unless they would exceed it.
     func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken
-    /// Connections and rates per client address.
+    /// Gives access to the connection counts and rates of each client address.
     func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result
     func ban(of network: String) -> Ban?
     func add(_ ban: Ban)
 
     // Events and tracking, which need cluster version 2.
     var recordsEvents: Bool { get }
-    /// Nil until the cluster is finalized; empty while its first key is being created or read.
+    /// The keys for tracking links. Nil until the cluster is finalized; empty while the first key is being created or read.
     var trackingKeys: TrackingKeys? { get }
 
     // Delivery reports.
     /// Whether the node sends delivery status notifications.
     var sendsReports: Bool { get }
-    /// The domain of the tagged senders to which upstreams send reports; nil if none is configured.
+    /// The domain of the tagged envelope senders (VERP), to which upstreams send reports; nil if none is configured.
     var reportDomain: String? { get }
-    /// Nil if this is a valid tagged sender.
+    /// The rejection for an address in `reportDomain`; nil if the address is a valid tagged envelope sender.
     func reportAddressReply(for address: Address) -> Reply?
     /// Records mail to a tagged sender as feedback. It is never relayed.
     func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply

@@ -8,7 +8,7 @@ package struct PermittedSenders {
 
     package init(_ patterns: [String]) { self.patterns = patterns }
 
-    /// Everyone may use the null sender.
+    /// Whether this sender is permitted. The null sender always is.
     package func contains(_ sender: Address?) -> Bool {
         guard let sender else { return true }
         return matches(sender) { pattern, address in
@@ -37,7 +37,7 @@ package struct PermittedSenders {
 
     private func matches(_ address: Address, by test: (_ pattern: Address, Address) -> Bool) -> Bool {
         if patterns.contains("*") { return true }
-        // Parsers disagree on the domain of `a@bank.example@shop.example`.
+        // Reject an ambiguous address such as `a@bank.example@shop.example`, because parsers disagree on its domain.
         guard (try? Address(path: address.bytes, isLenient: true))?.domain == address.domain else { return false }
         let ascii = address.withASCIIDomain
         return patterns.lazy.map { Address(parsed: Array($0.utf8)) }.contains {

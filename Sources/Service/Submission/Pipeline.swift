@@ -16,7 +16,7 @@ internal import Tracking
 ///     readdress → count against the quota → sign → enqueue   `IncomingMessage`
 ///
 /// This object holds the settings and resources that all messages share.
-// Sendable: its state is confined to `loop`. Methods for other threads move there first.
+// Sendable: its state is confined to `loop`. Methods that other threads may call switch to `loop` first.
 package final class Pipeline: @unchecked Sendable {
     /// The memory for all arriving messages together, in bytes. Above it, each message may buffer only `minimumContentShare`.
     private static let contentLimit = 128 << 20
@@ -96,7 +96,7 @@ package final class Pipeline: @unchecked Sendable {
         }
     }
 
-    /// Ends its threads. Call it after the loop has stopped.
+    /// Ends the pipeline's worker threads. Call it after the loop has stopped.
     package func stop() {
         spool.repairThread.stop()
         spool.thread.stop()
@@ -111,7 +111,7 @@ package final class Pipeline: @unchecked Sendable {
         tracking.url != nil && tracking.defaults(for: user) != (false, false) && node.trackingKeys != nil
     }
 
-    /// Whether arriving messages together use more memory than they should. For any thread.
+    /// Whether the arriving messages together hold more than `contentLimit` in memory. It can be read from any thread.
     package var isShortOfMemory: Bool { contentInMemory.load(ordering: .relaxed) > Pipeline.contentLimit }
 
     /// How much of one message is kept in memory before it moves to the spool.
@@ -119,8 +119,8 @@ package final class Pipeline: @unchecked Sendable {
         isShortOfMemory ? Pipeline.minimumContentShare : ArrivingMessage.spoolThreshold
     }
 
-    /// Rejects envelope senders that can only be forged, since they would receive the bounces: those outside
-    /// `smtp.senderDomains`, and invalid addresses in the report domain. Also applies `smtp.rejectSenders`.
+    /// Rejects envelope senders that are certainly forged, so that no bounce goes to them: senders outside `smtp.senderDomains`,
+    /// and invalid addresses in the report domain. Also applies `smtp.rejectSenders`.
     package func senderDomainReply(for sender: Address) -> Reply? {
         if settings.rejectedSenders?.contains(sender) == true {
             return Reply(553, 5, 7, 1, "This sender is not accepted (smtp.rejectSenders)")

@@ -15,9 +15,9 @@ package struct RequestedMailAnswer: Sendable {
     package var messageID = ""
     /// The recipients who are suppressed or unsubscribed.
     package var suppressed: [Address] = []
-    /// A producer's message that passed all checks. It is not queued yet.
+    /// A message from a producer, such as a broadcast, that has passed all checks but is not queued yet.
     package var produced: Submission?
-    /// The DKIM digest of `produced`, if that is to be signed.
+    /// The DKIM digest of `produced`; nil unless that message is to be signed.
     var digest: MessageDigest?
 }
 
@@ -37,10 +37,10 @@ package struct TrackingContext: Sendable {
 
 /// The entry points for mail submitted over HTTP. They can be called from any thread.
 extension Pipeline {
-    /// What would happen to the message now. Nothing is queued or counted.
+    /// Checks the message's sender and recipients as `submit` would, but queues nothing and charges no quota.
     package func preview(_ mail: RequestedMail) async -> EnvelopeCheck { await loop.perform { await self.check(mail) } }
 
-    /// For a request whose messages are accepted all or none. Checks them and counts them against their key's quota.
+    /// Checks the messages of an all-or-nothing request, and counts them against their key's quota.
     ///
     /// - Returns: The rejection, and how long it takes until the quota has room for all messages.
     package func admit(_ mails: inout [RequestedMail]) async -> (refusal: Reply, delay: Duration?)? {
@@ -66,7 +66,7 @@ extension Pipeline {
             return answers
         }
         guard answers.contains(where: { $0.digest != nil }) else { return answers }
-        // Keep every core busy, but queue few signatures, because other mail waits behind them.
+        // Limit the pending signatures to two per core: that keeps every core busy, and other mail has few to wait behind.
         await withTaskGroup(of: (Int, Submission?).self) { group in
             for (index, answer) in answers.enumerated() {
                 if index >= 2 * processorCount, let (done, signed) = await group.next() {
@@ -108,7 +108,7 @@ extension Pipeline {
         }
     }
 
-    /// The client did not learn that these messages were accepted, so an identical request is a retry.
+    /// Reports that the client missed the response for these messages, so that an identical request counts as a retry.
     package func responseWasLost(for messages: [MessageID]) async {
         await loop.perform { for id in messages { self.node.submitterGone(id) } }
     }
@@ -173,7 +173,7 @@ extension Pipeline {
         }
         let (now, longest) = (Clock.wall(), settings.maximumHold ?? .zero)
         guard let release = mail.envelope.options.release(accepted: now), release > now + longest else { return nil }
-        // Skip the limit for absolute dates until a majority has confirmed this node's clock.
+        // Until a majority of nodes has confirmed this node's clock, an absolute date is not checked against `smtp.maximumHold`.
         if case .until = mail.envelope.options.hold, longest > .zero, Clock.agreedWall() == nil { return nil }
         return Reply(501, 5, 5, 4, "Mail can be scheduled at most \(longest.short) ahead (smtp.maximumHold)")
     }
@@ -243,7 +243,7 @@ extension Pipeline {
         }
         message.endChunks()
         do throws(ArrivingMessage.Refusal) {
-            // A trusted client that did not log in has no name.
+            // An empty name means a trusted SMTP client that did not log in, which may use any sender.
             let senders = mail.key.name.isEmpty ? nil : PermittedSenders(mail.key.senders)
             let content = try await message.end(envelope, user: mail.key.name, senders: senders)
             return await enqueue(
@@ -315,7 +315,7 @@ extension Pipeline {
 }
 
 extension Suppression {
-    /// Omits the reason if it may be another user's bounce, or an operator's note.
+    /// The rejection to show to this user. It omits the reason, if that may be another user's bounce or an operator's note.
     func refusal(for user: String) -> Reply { user.isEmpty || isCaused(by: user) ? refusal : .suppressed }
 }
 

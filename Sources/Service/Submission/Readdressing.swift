@@ -8,8 +8,8 @@ package import SMTP
 
 /// Applies the `recipients` section: aliases, the allow-list, the redirect and the archive copy.
 ///
-/// Fingerprints, quotas and the `Received` field use the recipients that the client named, so a change of these settings does not
-/// hide a retry, and none of them reveals the archive.
+/// Fingerprints, quotas and the `Received` field use the client's original recipients. A retry is therefore still recognised after
+/// the section has changed, and the archive address is never revealed.
 extension Pipeline {
     /// At RCPT, and for each recipient of a request: the rejection, or nil.
     package func policyReply(for recipient: Address) -> Reply? {
@@ -49,7 +49,7 @@ extension Pipeline {
         }
         // Each recipient can expand to 1,000 addresses. Expand many on a worker thread, or the node would miss heartbeats.
         var envelope = try await (named.count > 10 ? composer.run(expand) : expand()).get()
-        // Skip the recipients that an HTTP request named: it has checked them already, and may bypass their suppressions.
+        // Skip an HTTP request's original recipients: their suppressions were already checked, and the request may bypass them.
         let checked = Set(submission.suppressedRecipients == nil ? [] : named)
         let unchecked = envelope.recipients.filter { !checked.contains($0) }
         let keys = unchecked.flatMap { node.suppressionKeys(of: $0) }
@@ -70,7 +70,7 @@ extension Pipeline {
         return submission.replacing(envelope, archiveStart: start, suppressed: suppressed)
     }
 
-    /// Whether mail for this address goes elsewhere, so that its earlier bounces say nothing about it.
+    /// Whether mail for this address is redirected elsewhere, so that a suppression from its own bounces must not apply.
     func isReplaced(_ address: Address) -> Bool {
         hasRecipientPolicy && (try? recipients.destinations(of: address))?.contains(address) == false
     }

@@ -2,9 +2,9 @@ package import Cluster
 internal import FoundationEssentials
 
 package protocol RecordValue: Codable, Sendable {
-    /// The first part of its records' keys.
+    /// The record type, which is the part of a record's key before the slash.
     static var kind: String { get }
-    /// The rest of its record's key.
+    /// The part of the record's key after `kind` and the slash.
     var recordName: String { get }
 }
 

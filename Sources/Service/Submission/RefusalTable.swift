@@ -8,7 +8,7 @@ package struct RefusedMail: Codable, Hashable, Sendable {
     /// Nil for a client without a login.
     package var user: String?
     package var client: String
-    /// Each is nil if the rejection came before the client sent that address.
+    /// The envelope addresses. Each is nil if the rejection came before the client sent that address.
     package var sender, recipient: String?
     /// An SMTP reply code, or an HTTP status.
     package var code: Int
@@ -29,7 +29,7 @@ struct RefusalTable {
     static let threshold = 5
     static let quietTime = Duration.minutes(10)
 
-    /// `id` stays the same while the count grows.
+    /// A row of the table. Its random `id` stays the same while its count grows, so storing it again replaces the old value.
     typealias Row = (id: UInt64, mail: RefusedMail)
 
     private var hour = ""
@@ -58,7 +58,7 @@ struct RefusalTable {
         total.mail.count += kind == .detail ? 0 : max(1, rejection.recipients.count)
         (total.mail.at, total.mail.code) = (time, key.code)
         changed.totals[total.id] = total.mail
-        // Replies that differ only in a size or a waiting time must not use up the rows.
+        // Remove digits from the key, so that replies that differ only in a size or a waiting time share one row.
         key.reply = String(decoding: reply.utf8.filter { !(0x30...0x39).contains($0) }, as: UTF8.self)
         key.sender = rejection.sender?.truncated(toBytes: Address.Limit.path)
         let recipients: [String?] = rejection.recipients.prefix(Self.rowsPerSender).map(\.abbreviated)

@@ -14,7 +14,7 @@ package struct RequestedMail: Sendable {
         case idempotencyKey([UInt8], digest: [UInt8])
         /// The digest of the request. It matches only if the first response may have been lost.
         case digest([UInt8])
-        /// From a producer such as a broadcast, whose stored position prevents duplicates. The pipeline returns it unqueued.
+        /// From a producer such as a broadcast, whose stored position prevents duplicates. The producer queues the message itself.
         case produced
     }
 
@@ -32,7 +32,7 @@ package struct RequestedMail: Sendable {
     package var removedFields: [String] = []
     /// Suppressions with these causes are ignored, if this key's mail caused them.
     package var bypassed: Set<Suppression.Cause> = []
-    /// With a recipient in one of these states, the message is queued without its list, so that no unsubscribe stops it.
+    /// If a recipient has one of these states, the message is queued without its list, so that unsubscribes do not block it.
     package var bypassedConsent: Set<ListConsent> = []
     /// Rejects the message if all recipients are suppressed. Otherwise it is accepted, and they bounce.
     package var needsUnsuppressedRecipient = false
@@ -61,7 +61,7 @@ package struct RequestedMail: Sendable {
         self.next = next
     }
 
-    /// The quota that it still has to be counted against.
+    /// The quota that the message still has to be counted against; nil if there is none, or it is already counted.
     var pendingQuota: Quota? { isCounted ? nil : key.quota }
 
     var isProduced: Bool { if case .produced = identity { true } else { false } }

@@ -6,10 +6,10 @@ internal import Synchronization
 /// Tracks the secrets and clients in use on this node, and refused mail. `SenderLog` persists the data. Thread-safe.
 package final class SenderActivity: Sendable {
     package enum Refusal: Sendable {
-        /// The sender lacks a permission, or has reached a limit. Only this kind raises a problem.
+        /// The sender lacks a permission, or has reached a limit. Only this kind makes `status` report a problem.
         case access
         case other
-        /// A recipient of a refusal that is already counted.
+        /// A pipelined RCPT after a rejected MAIL. It records the recipient, but does not count as another refusal.
         case detail
     }
 
@@ -27,7 +27,7 @@ package final class SenderActivity: Sendable {
         var uses: [String: Use] = [:]
         /// The last uses of secrets that expire within a day.
         var expiring: [String: Use] = [:]
-        /// `ADDRESS USER`, with an empty user for a client that relayed without a login.
+        /// The known clients, each as `ADDRESS USER`. The user is empty for a client that relayed without a login.
         var knownClients: Set<String> = []
         var seenClients: Set<String> = []
         var refusals = RefusalTable()
@@ -49,7 +49,7 @@ package final class SenderActivity: Sendable {
         return state.withLock { $0.knownClients.contains(key) || $0.seenClients.contains(key) }
     }
 
-    /// Call it only for known senders.
+    /// Records a rejection. Call it only for known senders, such as clients that `knowsClient` recognises.
     package func note(_ rejection: Rejection, _ kind: Refusal, at now: Now) {
         state.withLock { $0.refusals.add(rejection, kind, at: now) }
     }
@@ -68,7 +68,7 @@ package final class SenderActivity: Sendable {
         }
     }
 
-    /// Returns the clients that were seen since the last call. Those and `stored` are known from now on.
+    /// Returns the clients seen since the last call, and replaces the known clients with those clients plus `stored`.
     package func exchangeClients(_ stored: Set<String>) -> Set<String> {
         state.withLock { state in
             state.knownClients = stored.union(state.seenClients)

@@ -7,9 +7,9 @@ package import SMTP
 ///
 /// Confined to the loop. Each session has at most one signature pending.
 package final class Signer {
-    /// Messages in flight keep the keys that they started with.
+    /// The current DKIM keys. After a change, messages in flight keep the keys that they started with.
     package var keys = DomainKeys()
-    /// One per core, started with the first signature.
+    /// The signing threads, one per core. They start when the first message is signed.
     private var threads: [WorkThread] = []
     private var turn = 0
     private let log: LogWriter
@@ -19,7 +19,7 @@ package final class Signer {
     /// A digest for a new message; nil if no keys are configured.
     package var digest: MessageDigest? { keys.isEmpty ? nil : MessageDigest(keys) }
 
-    /// Prepends the signatures to a message's prefix. Returns it unchanged if the author's domain has no key.
+    /// Prepends the signatures to a message's prefix. Returns the prefix unchanged if the author's domain has no key.
     func signed(_ prefix: [UInt8], _ digest: MessageDigest, _ id: MessageID, at time: WallTime) async -> [UInt8] {
         if threads.isEmpty { threads = (0..<processorCount).map { _ in WorkThread("signer") } }
         turn = (turn + 1) % threads.count

@@ -6,7 +6,7 @@ internal import SMTP
 struct SpooledContent: Sendable {
     var extents: [ContentSpool.Extent] = []
     var tail: [UInt8] = []
-    /// Content is missing, so the message must be rejected.
+    /// The spool error that caused content to be lost. If set, the message must be rejected.
     var failure: FileError?
 
     /// Moves the tail to the spool. Blocks.
@@ -19,7 +19,7 @@ struct SpooledContent: Sendable {
         tail = []
     }
 
-    /// The message without dot-stuffing, which stays out of memory if it has extents. Blocks in that case.
+    /// The message without dot-stuffing. If it has extents in the spool, the result goes to a temporary file, and the call blocks.
     func unstuffed(from spool: ContentSpool, in directory: String) throws(FileError) -> RequestBody {
         let buffer = BodyBuffer(in: extents.isEmpty ? nil : directory, memory: 0)
         var unstuffer = DotUnstuffer()
@@ -33,7 +33,7 @@ struct SpooledContent: Sendable {
         return try buffer.finish()
     }
 
-    /// The repaired message. Blocks if there are extents, which the caller still has to release.
+    /// The repaired message. If it has extents in the spool, the call blocks, and the caller must still release them.
     ///
     /// The result passes through a strict collector, so a fault in the repair causes a rejection and never invalid output.
     func repaired(

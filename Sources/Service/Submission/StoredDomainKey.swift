@@ -1,6 +1,6 @@
 package import SMTP
 
-/// A DKIM key from `baton domain add` or `rotate`: the cluster record `dkim/DOMAIN/SELECTOR`. It never changes.
+/// A DKIM key from `baton domain add` or `rotate`: the cluster record `dkim/DOMAIN/SELECTOR`. The record is immutable.
 package struct StoredDomainKey: RecordValue, Hashable {
     /// Marks a key as allowed to sign, once a node has found it in the DNS. It is a separate record, because updating the key's
     /// record could undo a concurrent removal of the key.
@@ -22,7 +22,7 @@ package struct StoredDomainKey: RecordValue, Hashable {
     package var privateKey: String
     package var subdomains: Bool
     package var by: String
-    /// In milliseconds since 1970. It orders the keys of a domain.
+    /// The creation time in Unix milliseconds, by which a domain's keys are ordered.
     package var created: Int64
 
     package init(domain: String, selector: String, key: SigningKey, subdomains: Bool, by: String, created: Int64) {
@@ -48,7 +48,7 @@ package struct ManagedKey: Sendable {
     package var state = State.pending
     package var activated: String?
 
-    /// Takes about a millisecond. Nil if OpenSSL rejects the key.
+    /// Parses the stored key, which takes about a millisecond. Nil if OpenSSL rejects the key.
     package init?(_ stored: StoredDomainKey) {
         guard let parsed = try? SigningKey(pem: Array(stored.privateKey.utf8)) else { return nil }
         self.stored = stored

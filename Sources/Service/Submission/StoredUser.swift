@@ -18,7 +18,7 @@ package struct StoredUser: Credential, Hashable {
     package var providerHeaders = false
     package var priority: String?
     package var terms: CredentialTerms?
-    /// Who last changed it, and when.
+    /// Who last changed the user, and when.
     package var by = ""
     package var at = ""
 

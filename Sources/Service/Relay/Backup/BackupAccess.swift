@@ -11,7 +11,7 @@ package struct BackupAccess: Sendable {
 
     package init(_ relay: RelayHandle) { self.relay = relay }
 
-    /// Nil before cluster version 2.
+    /// Returns nil until cluster version 2 is active.
     package func store() async -> BackupStore? {
         await relay.onLoop { [relay] in relay.host.store.map { BackupStore(store: $0.store) } }
     }
@@ -50,10 +50,10 @@ package struct BackupStore: Sendable {
     package struct State: Codable, Sendable {
         /// The last position in the change log of this node's store.
         package var head: Int64
-        /// The last position in each peer's change log, by name. Lists only peers whose announced changes are all applied here.
+        /// The last applied position in each peer's change log, by peer name. Lists only peers that this node has caught up with.
         package var caughtUp: [String: Int64]
         package var suppressions: Int
-        /// The file was damaged, and its readable entries are still being recovered.
+        /// The store's database file was damaged, and its readable entries are still being recovered.
         package var isSalvaging: Bool
     }
 

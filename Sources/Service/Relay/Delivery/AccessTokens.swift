@@ -11,7 +11,7 @@ internal import Routing
 final class AccessTokens {
     private typealias Failure = TokenRequest.Failure
 
-    /// A new refresh token that the server issued. It is used instead of the one in the file until the file changes (RFC 6749 §6).
+    /// A refresh token that the server rotated. `current` is used instead of `inFile` until the token file changes (RFC 6749 §6).
     private struct Rotation {
         var inFile: String?
         var current: String?

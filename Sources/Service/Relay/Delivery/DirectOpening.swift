@@ -8,7 +8,7 @@ internal import SMTP
 struct DirectFailure {
     /// The error of the last connection attempt.
     var connecting: ConnectionError?
-    /// A local system error prevented a connection, so the domain is not at fault.
+    /// A local system error prevented a connection, so the recipient domain is not at fault.
     private(set) var isLocal = false
     private var domain: DomainFailure?
     private var anyHostResponded = false

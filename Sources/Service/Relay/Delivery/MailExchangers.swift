@@ -21,7 +21,7 @@ final class MailExchangers {
 
     /// Limits the addresses tried for one connection, because each may take the whole connect timeout.
     static let maximumAddresses = 8
-    /// For this long after an address was unreachable, it is tried last.
+    /// How long an unreachable address is tried only after all other addresses.
     private static let silence = Duration.minutes(5)
     private static let maximumSilent = 10_000
     private static let fetchersAtOnce = 16
@@ -51,7 +51,7 @@ final class MailExchangers {
         beginCheck()
     }
 
-    /// Call it after the loop has ended.
+    /// Abandons the threads that fetch policies. Call it after the loop has ended.
     func stop() {
         for fetcher in fetchers { fetcher.abandon() }
     }

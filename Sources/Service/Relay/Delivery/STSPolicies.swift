@@ -19,7 +19,7 @@ final class STSPolicies {
     private static let recheck = Duration.minutes(5)
     /// A policy of this age is fetched again even if its ID is unchanged, so that it never gets close to expiry.
     private static let renewal = Duration.hours(24)
-    /// How many fetches may wait for a thread. Further ones count as failed.
+    /// How many fetches may wait for a thread. Any further fetch fails immediately.
     private static let maximumWaiting = 1000
     private static let fileName = "mta-sts"
     private static let savingDelay = Duration.seconds(5)

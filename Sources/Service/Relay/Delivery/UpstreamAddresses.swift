@@ -89,7 +89,7 @@ final class UpstreamAddresses {
         sources.isEmpty || sources.contains { $0.address.isSameFamily(as: target) }
     }
 
-    /// Moves the targets that this source address can reach to the front.
+    /// Reorders the targets so that those with the same IP version as the source address `entry` come first.
     func ordered(_ targets: [Target], for entry: String?) -> [Target] {
         guard let source = sources.first(where: { $0.entry == entry })?.address else { return targets }
         return targets.filter { $0.address.isSameFamily(as: source) }

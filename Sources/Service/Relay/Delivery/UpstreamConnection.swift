@@ -15,7 +15,7 @@ internal import SMTP
 final class UpstreamConnection {
     /// How often the task checks `deadline`, which can change while the task waits.
     private static let pollInterval = Duration.seconds(1)
-    /// With more recipients than this, each reply counts as progress, so that a long envelope is not mistaken for a stall.
+    /// Above this many recipients, each reply is reported as progress, so that a long envelope is not mistaken for a stall.
     private static let fewRecipients = 5
 
     let id: ConnectionID
@@ -357,7 +357,7 @@ final class UpstreamConnection {
         perform()
     }
 
-    /// Carries out the session's actions in order. Actions that they cause are queued behind them.
+    /// Carries out the session's actions in order. Any new actions that result are appended to the queue.
     private func perform() {
         guard !isPerforming else { return }
         isPerforming = true
@@ -383,7 +383,7 @@ final class UpstreamConnection {
         case .writeDot(let transaction):
             dialogue.add(session.endOfContent, isLogin: false)
             dialogue.dotWritten()
-            // Check the journal's lease just before the socket write, which may wait for the end of the turn or for slow content.
+            // Check the journal's lease just before the socket write, which may be delayed by the loop turn or by queued content.
             connection?.sendCondition = { [unowned self] instant in
                 isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
                 return !isDotWithheld

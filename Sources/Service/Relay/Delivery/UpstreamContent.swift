@@ -21,7 +21,7 @@ extension UpstreamConnection {
         let mark = Activity.begin("delivery", of: assigned[index].transaction.message)
         defer { mark.end() }
         let content = assigned[index].transaction.content
-        // The final dot must wait for the attempt's commit. Short content waits too, so both go out in one write.
+        // The final dot must wait for the attempt's commit. Delay short content too, to send it in one write with the dot.
         assigned[index].isContentDue =
             waitsForDisk && !assigned[index].isCommitted && content.count <= UpstreamConnection.shortContent
             && content.isInMemory
@@ -104,7 +104,7 @@ extension UpstreamConnection {
         } catch .timedOut {
             handle(.timedOut)
         } catch {
-            // If the connection is still open, the reader handles the end, after any last reply of the upstream.
+            // If the connection is still open, `receive` reads any last reply from the upstream and then handles the close.
             if !connection.isOpen { handle(.connectionEnded(error.description)) }
         }
         return false

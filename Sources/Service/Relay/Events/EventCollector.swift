@@ -28,13 +28,13 @@ final class EventCollector: @unchecked Sendable {
         (self.host, self.log, self.erasures) = (host, log, erasures)
     }
 
-    /// Sets whether this node has caught up with its peers' event logs, which record how far each journal's previous owner
-    /// collected. Until then, collection pauses for at most `patience`, to avoid storing those events twice.
+    /// Sets whether this node has caught up with its peers' event logs, which record how far each journal has been collected. While
+    /// the node is behind, collection pauses for at most `patience`, to avoid storing events twice.
     func setCurrent(_ value: Bool) { isCurrent.store(value, ordering: .relaxed) }
 
     func stop() { thread.stop() }
 
-    /// Returns when its task is cancelled.
+    /// Collects events until the task is cancelled.
     func run() async {
         let host = host
         var failingSince: Instant?
@@ -66,7 +66,7 @@ final class EventCollector: @unchecked Sendable {
         _ id: JournalID, _ epoch: UInt64, _ range: Range<UInt64>, _ host: NodeHost, _ failingSince: inout Instant?
     ) async -> UInt64 {
         var cursor: UInt64 = 0
-        // The cursor is the journal offset up to which events are stored. If it is unreadable, some are merely stored twice.
+        // The cursor is the journal offset up to which events are stored. Losing it only causes some duplicate events.
         if await thread.run({ [self] in readers[id] == nil }), case .success(let stored) = await log.cursor(of: id) {
             cursor = stored
         }

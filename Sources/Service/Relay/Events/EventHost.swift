@@ -62,7 +62,7 @@ package final class EventHost: @unchecked Sendable {
         ]
     }
 
-    /// Call it after the loop has stopped.
+    /// Cancels the background tasks. Call it after the loop has stopped.
     func stop() {
         for task in tasks + senders.withLock({ $0.values.map(\.task) }) { task.cancel() }
         collector.stop()

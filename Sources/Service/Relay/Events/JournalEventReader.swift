@@ -6,7 +6,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Turns the frames of one journal into events, a step at a time. It blocks.
+/// Converts the frames of one journal into events, one batch per call. Reads are blocking.
 struct JournalEventReader {
     struct Policy: Sendable {
         var webhooks: [Webhook]
@@ -125,7 +125,7 @@ struct JournalEventReader {
         return found
     }
 
-    /// Nil if no webhook covers the message and it did not request events.
+    /// Decodes an `accept` frame. Returns nil if no webhook covers the message and the sender did not request events.
     private func message(of frame: ScannedFrame, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
         guard case .accept(let accept) = frame.record else { return nil }
         let webhooks = policy.webhooks.lazy.filter { [user = accept.user] in $0.covers(user: user) }

@@ -17,7 +17,7 @@ package struct EventServices: Sendable {
 extension RelayHandle {
     package var reportingUpstreams: Set<String> { host.eventSettings.withLock { $0.reportingUpstreams } }
 
-    /// Nil before cluster version 2.
+    /// Returns nil until cluster version 2 is active.
     package func eventServices() async -> EventServices? {
         await onLoop { [host] in
             guard let store = host.store, let events = host.eventHost, let unsubscriptions = host.unsubscriptions
@@ -30,8 +30,8 @@ extension RelayHandle {
 }
 
 extension NodeHost {
-    /// Stores upstreams' reports in the event log. Before cluster version 2, it stores them only in this node's history. Returns
-    /// the reason for a failure, or nil.
+    /// Stores upstreams' reports in the event log or, before cluster version 2, only in this node's history. Returns the reason for
+    /// a failure, or nil on success.
     func record(_ reports: [MatchedReport], on node: String) async -> String? {
         let (log, mail) = await loop.perform { (self.eventHost?.log, self.mail) }
         let (policy, reporting) = eventSettings.withLock { ($0.recipients, $0.reportingUpstreams) }

@@ -47,10 +47,10 @@ extension FeedbackDesk {
         let queries = found.indices.filter { found[$0].sent == nil && !found[$0].isInFlight }
             .flatMap { index in events[index].queries(at: Clock.wall()).map { (index: index, query: $0) } }
         guard !queries.isEmpty, mail.isKept else { return found }
-        // A lagging history is harmless: while the sending node is unreachable, unmatched reports are deferred.
+        // The history may lag, but that is harmless: unmatched reports are deferred while the sending node is unreachable.
         let rows = await lookUp { history throws(DatabaseError) in try history.find(each: queries.map(\.query)) }
         for ((index, query), rows) in zip(queries, rows ?? []) where found[index].sent == nil {
-            // A match by Baton's message id needs no recorded outcome, which may have been lost with the sending node.
+            // A row that matches Baton's message id need not show a delivery: the outcome may have been lost with the sending node.
             let row = rows.first { row in
                 let resend = row.notes(.resent).first { $0.upstream == upstream }
                 guard query.queueID != nil || query.messageID != nil else {
@@ -91,7 +91,7 @@ extension FeedbackDesk {
 }
 
 extension ReportedEvent {
-    /// A search for each identifier that the event has, the most reliable first.
+    /// Returns one history query for each identifier in the event, the most reliable first.
     fileprivate func queries(at now: WallTime) -> [MailQuery] {
         var query = MailQuery()
         (query.limit, query.since) = (10, now + (Duration.zero - SentIndex.lifetime))

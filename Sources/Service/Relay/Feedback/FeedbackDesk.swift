@@ -34,11 +34,11 @@ package struct Taken: Hashable, Sendable, Codable {
 
 /// Processes feedback: the deliveries, bounces and complaints that are reported after an upstream's 250. Thread-safe.
 ///
-/// An event is matched against the sent messages of all nodes. The sending node records it, which deduplicates events that reach
-/// several nodes. If that node is down, a node with the message in its history records it. The event is acknowledged and passed
-/// to the `Node` state machine only once it is in the event log, which replicates it to every node's history.
+/// Each event is matched against the sent messages of all nodes. The node that sent the message records the event, which
+/// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
+/// Events are acknowledged and passed to the `Node` only after they are in the event log, which feeds every node's history.
 package final class FeedbackDesk: Sendable {
-    /// Sends requests to peers. Without it, only this node's messages are matched.
+    /// Callbacks that send requests to peers. Without a `PeerLine`, events are matched only against this node's messages.
     package struct PeerLine: Sendable {
         package var askAll: @Sendable ([UInt8]) async -> (answers: [(node: String, body: [UInt8])], silent: [String])
         package var ask: @Sendable (_ node: String, [UInt8]) async -> [UInt8]?
@@ -67,7 +67,7 @@ package final class FeedbackDesk: Sendable {
     struct State: Sendable {
         var index = SentIndex()
         var heard = HeardEvents()
-        /// The events that are in `heard` but not on disk yet. The write may fail, so their duplicates are not acknowledged.
+        /// Events that are in `heard` but not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
         var unstored: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
@@ -159,7 +159,7 @@ package final class FeedbackDesk: Sendable {
 
     // MARK: Sent messages
 
-    /// Whether this process made the delivery. If so, `heard` has all its reports, except any that another node recorded.
+    /// Whether this process made the delivery. If so, `heard` has every report on it, except those that another node recorded.
     func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.

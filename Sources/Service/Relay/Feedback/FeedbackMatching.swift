@@ -18,7 +18,7 @@ extension FeedbackDesk {
         var own: [(ReportedEvent, SentIndex.Sent?)] = []
         var others: [ReportedEvent] = []
         for event in events {
-            // Always ask the peers about a bounce to a tagged address: one may have notified the sender while this node was down.
+            // Always ask the peers about a tagged bounce: a peer may have notified the sender while this node was down.
             if !event.isTaggedBounce, let sent = find(event, upstream), isFromThisProcess(sent) {
                 own.append((event, sent))
             } else {
@@ -84,7 +84,7 @@ extension FeedbackDesk {
         return (matches, mayKnow || answers?.silent.isEmpty == false)
     }
 
-    /// Passes each new event to the node that sent its message. Events without such a node are then looked up in the histories.
+    /// Passes each new event to the node that sent its message. If no node claims an event, repeats with a search of the history.
     private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async -> Taken {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
         let isShared = searches ? await state.withLock { $0.outlets }?.areReportsShared() == true : false
@@ -124,7 +124,7 @@ extension FeedbackDesk {
         return taken
     }
 
-    /// Chooses the node that records an event: the one that sent the message, else one that knows it. All nodes choose alike.
+    /// Deterministically chooses the node that records an event: the node that sent the message, or else one that has a copy.
     private static func home(_ known: [(node: String, match: PeerFeedback.Match)]) -> String? {
         let owners = known.filter { $0.match.knowledge == .own }
         return (owners.isEmpty ? known.filter { $0.match.knowledge == .copy } : owners).map(\.node).min()
@@ -184,8 +184,8 @@ extension FeedbackDesk {
 extension ReportedEvent {
     fileprivate var isTaggedBounce: Bool { kind == .bounced && tag != nil }
 
-    /// A tagged bounce for a message less than a day old. It is deferred while it is unclear whether the sender was notified.
-    /// After a day, a duplicate notice is better than letting the bounce expire at the upstream.
+    /// Whether this is a tagged bounce for a message less than a day old. Such a bounce is deferred while it is unclear whether the
+    /// sender was notified. After a day, a duplicate notice is better than letting the bounce expire at the upstream.
     var isRecentTaggedBounce: Bool {
         kind == .bounced && tag.map { Clock.wall() - $0.message.ulid.time < .days(1) } == true
     }

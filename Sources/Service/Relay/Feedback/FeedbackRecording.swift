@@ -22,7 +22,7 @@ struct MatchedReport: Sendable {
     /// Whether this is list mail. The result is reliable for complaints, for which the envelope is always looked up.
     var hasList: Bool { envelope?.hasList ?? notes.contains { $0.kind == .tracked && $0.text.contains(bytes: "list") } }
 
-    /// The recipient is verified. The node acts only on such reports, since any recipient can forge one.
+    /// Whether the report's recipient is verified. The `Node` acts only on verified reports, since any recipient can forge one.
     var isCertain: Bool { !event.isOnlyRecorded && !event.isUnattributed && (sent != nil || envelope != nil) }
 
     /// The report as an input event for the `Node` state machine.
@@ -97,7 +97,7 @@ extension FeedbackDesk {
         return taken
     }
 
-    /// Determines each event's recipient, and counts the events that have none.
+    /// Determines each event's message and recipient. Unmatched and already stored events are only counted in `taken`.
     private func identify(
         _ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch, _ taken: inout Taken
     ) async -> [MatchedReport] {
@@ -122,7 +122,7 @@ extension FeedbackDesk {
                     await reading.run { [history] in history.envelope(of: message, in: sent?.journal) })
             }
             let envelope = envelopes[message] ?? nil
-            // An address in free text counts only if the message is known to have had that recipient.
+            // Trust an address from a free-text bounce only if the message is known to have had that recipient.
             var isMatched = batch.quote == nil || sent != nil || envelope != nil
             // Prefer the envelope's recipient address, because a report may name a forwarding address.
             if let envelope, !event.isUnattributed {
@@ -238,7 +238,7 @@ extension FeedbackDesk {
 }
 
 extension KeptVerdict {
-    /// The owner's verdict outweighs those of the other nodes.
+    /// The precedence when several nodes return a verdict. The journal owner's verdict outweighs those of the other nodes.
     fileprivate var weight: Int {
         switch self {
         case .notKept: 0

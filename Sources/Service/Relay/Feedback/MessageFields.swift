@@ -3,7 +3,7 @@ internal import Primitives
 internal import Routing
 
 extension UpstreamFeedback.Form {
-    /// Whether Baton adds its id to messages for events to echo, because matching by 250 reply or Message-ID is unreliable.
+    /// Whether Baton adds its message id as a header that events echo, because matching by 250 reply or Message-ID is unreliable.
     var namesMessages: Bool { self == .postmark || self == .mailgun }
 
     /// The header field that carries Baton's id, prepended to the message; nil if the upstream needs none.

@@ -4,8 +4,8 @@ internal import Node
 internal import Primitives
 internal import SMTP
 
-/// The feedback protocol between nodes. `match` asks whether a node knows the message or the event; `record` asks it to store
-/// events; `settle` asks it to act on them if it keeps their messages.
+/// The feedback protocol between nodes. `match` asks whether a peer knows the message or the event. `record` asks the peer to store
+/// events. `settle` asks the peer to act on events whose messages it still keeps for resending.
 enum PeerFeedback {
     enum Verb: String, Codable { case match, record, settle }
 
@@ -77,7 +77,7 @@ struct WireEvent: Codable {
     /// For `settle` only: the recipient's index in the message `sentID`. `sentAt` is the time of the upstream's `250`.
     var index: UInt32?
     var sentAt: Int64?
-    /// For `settle` only: the message's journal. Its owner needs this to tell a finished message from an unknown one.
+    /// For `settle` only: the message's journal. The journal's owner uses it to distinguish a finished message from an unknown one.
     var journal: String?
 
     init(_ event: ReportedEvent) {

@@ -59,7 +59,7 @@ extension ReceivedReport {
         guard let kind = recipient.kind else { return nil }
         var event = ReportedEvent(kind, recipient: String(decoding: recipient.address, as: UTF8.self))
         event.tag = tag
-        // An id without the address lets every node recognize a repeated report, even one that names another address.
+        // The event id omits the address, so that every node recognizes a repeated report even if it names another address.
         if let index = tag.recipient { event.eventID = "\(tag.message)/\(index)/\(kind.rawValue)" }
         event.code = recipient.code
         event.enhanced = recipient.status

@@ -36,7 +36,7 @@ struct DialogueRecorder {
     /// The offset in `words` of each unfinished transaction, oldest first.
     private var begun: [(transaction: UInt64, place: Int)] = []
     private var hasBegun = false
-    /// Whether the oldest transaction's final dot was sent. Everything recorded before that belongs to the oldest transaction.
+    /// Whether the oldest transaction's final dot was sent. Everything recorded before the dot belongs to that transaction.
     private var isDotWritten = false
 
     /// Caps the transcript's size, in case a server sends endless replies.
@@ -112,7 +112,7 @@ struct DialogueRecorder {
     }
 }
 
-/// Recent transcripts, in memory. Failed attempts have their own buffer, so that they last longer. Confined to the loop.
+/// Recent transcripts, in memory. Failures have a separate buffer, so that successes do not evict them. Confined to the loop.
 struct Dialogues {
     struct Words {
         var opening: [UInt8]

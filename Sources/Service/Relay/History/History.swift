@@ -7,8 +7,8 @@ internal import MailHistory
 internal import Platform
 package import Primitives
 
-/// Manages trace files, which preserve the history of finished messages when their journal is compacted or deleted. They have the
-/// journal's frames and format without content (`TraceFilter`), so one scanner reads both. Their age and size are limited.
+/// Manages trace files, which preserve the history of finished messages when their journal is compacted or deleted. A trace file
+/// has the journal format without message content (`TraceFilter`), so one scanner reads both. Age and size are limited.
 package final class History: Sendable {
     package struct Limits: Hashable, Sendable {
         package var age = Duration.days(7)
@@ -102,7 +102,7 @@ package final class History: Sendable {
         return names
     }
 
-    /// Rewrites those of a journal's trace files that have erased data, or damage that could hide some.
+    /// Rewrites each of a journal's trace files that contains an erased address, or damage that could hide one.
     func redact(_ journal: JournalID, _ names: [String]) throws {
         // All parts share one filter, since an outcome can be in a later part than its accept.
         var filter = TraceFilter(erasures: erasures)
@@ -166,7 +166,7 @@ package final class History: Sendable {
         var files: [(journal: JournalID, paths: [String])] = []
         log.catchingHistoryFailure { files = try History.files(in: directory) }
         for (journal, paths) in files {
-            // A journal opened after the message was accepted has it only if it was moved there from a damaged journal.
+            // A journal opened after the message was accepted contains it only if the message was recovered from a damaged journal.
             guard journal.ulid < id.ulid || !builder.isFound else { break }
             // Search newest first: the newest file with the message's `accept` frame has all of its frames.
             for path in paths.reversed() {

@@ -7,7 +7,7 @@ internal import Primitives
 package struct HistoryOverview: Codable, Sendable {
     /// A change stamp for each day's file. Peers need not compare a day again while its stamp stays the same.
     package var stamps: [Int: String]
-    /// See `CopyPlan.Inventory.reading`.
+    /// The number of frames read from each journal that this node is still following. See `CopyPlan.Inventory.reading`.
     package var reading: [String: Int]
 }
 
@@ -21,7 +21,7 @@ extension HistoryFollower {
         }
     }
 
-    /// Reads on a thread of its own, so that searches do not queue behind a copy.
+    /// Runs `work` on the export thread, so that searches do not wait while history is copied to a peer.
     package func export<Value: Sendable>(
         _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Value
     ) async -> Result<Value, DatabaseError> {

@@ -12,7 +12,7 @@ package import Primitives
 internal import Routing
 internal import Synchronization
 
-/// Runs the message history's threads: one of the lowest priority that records committed frames, and one for searches
+/// Runs the message history's two threads: a lowest-priority thread that records committed frames, and a search thread
 /// (`architecture.md`, 'History'). The queue does not depend on either.
 package final class HistoryFollower: Sendable {
     /// The polling interval for new journal frames, in seconds.
@@ -162,7 +162,7 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    /// Removes an address, and keeps its mail up to this time from being recorded again. Returns how many rows had it.
+    /// Erases an address, and prevents its mail up to `time` from being recorded again. Returns the number of affected rows.
     package func erase(_ address: String, at time: WallTime, key: String) async -> Result<Int, DatabaseError> {
         await catchUp()
         return await change { [upkeep] writer throws(DatabaseError) in
@@ -254,7 +254,7 @@ package final class HistoryFollower: Sendable {
                     }.get()
                 }
             } catch {
-                // Replace the reader, to reread uncommitted frames: at once if a damaged file can be set aside, else in a minute.
+                // A new reader rereads uncommitted frames. Retry at once if a damaged file can be quarantined, else in a minute.
                 reader = nil
                 log.historyFailed(error)
                 history.noteDamage(error)

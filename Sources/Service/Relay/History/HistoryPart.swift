@@ -5,8 +5,8 @@ internal import Primitives
 
 /// The trace file that one compaction of a journal writes: `history/ID.END.journal`.
 ///
-/// It holds, without content, the frames since the previous compaction and all earlier frames of the messages that are dropped.
-/// So the parts together have all frames in order, and the last file with a message's `accept` frame has all of its frames.
+/// It holds, without content, the frames since the previous compaction and all earlier frames of the messages that this compaction
+/// drops. Together, the parts hold all frames in order. The last file with a message's `accept` has all its frames.
 struct HistoryPart: Sendable {
     let journal: JournalID
     let end: UInt64
@@ -55,7 +55,7 @@ struct HistoryPart: Sendable {
             return UInt64(bytes.count - start)
         }
 
-        /// Writes the part unless it exists: the local journal may since have been replaced by a copy that has fewer frames.
+        /// Writes the part, but never overwrites one: the local journal may have been replaced since by a copy with fewer frames.
         func write(end: UInt64, in directory: DataDirectory) throws(FileError) {
             let digits = String(end)
             // Pad the offset, so that the names sort by age.

@@ -7,8 +7,8 @@ internal import Platform
 internal import Primitives
 internal import Routing
 
-/// Reads committed frames from journals, their compacted parts and trace files, and passes each to the history once. After a
-/// `DatabaseError` its positions are ahead of the database, so it has to be replaced. Confined to the history's thread.
+/// Reads committed frames from journals, compacted parts and trace files, and passes each frame to the history once. After a
+/// `DatabaseError` the reader's positions are ahead of the database, so replace the reader. Confined to the history's thread.
 final class HistoryReader {
     /// The commit offset of each live journal.
     typealias Journals = [(id: JournalID, committed: UInt64)]
@@ -81,7 +81,7 @@ final class HistoryReader {
         }
     }
 
-    /// Reads the rest of a deleted journal. Its trace file has the same frames without content, and so at other offsets.
+    /// Reads the unread frames of a deleted journal from its trace file, where they lack content and so have different offsets.
     private func readTrace(of journal: JournalID) throws(DatabaseError) {
         let known = try position(of: journal)
         guard !known.isDone else { return }
@@ -128,8 +128,8 @@ final class HistoryReader {
         try commit()
     }
 
-    /// Skips a quarantined message's frames, except hold, release and cancel. They have no message data, and without them its
-    /// history rows would stay `waiting`.
+    /// Skips a quarantined message's frames, except hold, release and cancel. Those three carry no message data, and without them
+    /// the message's history rows would stay `waiting`.
     private func unlessQuarantined(_ frame: ScannedFrame, _ read: () throws -> Void) throws {
         switch frame.record {
         case .hold, .release, .cancel: try read()

@@ -9,14 +9,14 @@ internal import Synchronization
 package struct HistoryCondition: Sendable {
     /// Damaged files whose contents have not been restored from another node yet.
     package var quarantined: [QuarantinedFile] = []
-    /// How often files were quarantined since the start.
+    /// How many times a file was quarantined since the process started.
     package var quarantines = 0
-    /// When messages were last dropped for lack of disk space, and the newest file that lost any.
+    /// When history was last dropped for lack of disk space, and the newest file that was affected.
     package var trimmed: (at: WallTime, file: String)?
 }
 
-/// Maintains the history's files: limits, quarantine and erasure. Only `condition` and `pressure` may be used outside the
-/// history's thread, where the other functions run between the writer's commits.
+/// Maintains the history's files: limits, quarantine and erasure. `condition` and `pressure` are thread-safe. Everything else must
+/// run on the history's thread, between the writer's commits.
 final class HistoryUpkeep: Sendable {
     private static let interval = Duration.minutes(1)
     /// How long `baton erase` waits for files to be rewritten.
@@ -50,7 +50,7 @@ final class HistoryUpkeep: Sendable {
 
     var condition: HistoryCondition { published.withLock { $0 } }
 
-    /// Tight below 1.5 times the minimum free space, critical below 1.1 times.
+    /// `.tight` if free disk space is below 1.5 times the configured minimum, and `.critical` if it is below 1.1 times.
     var pressure: MailHistory.Pressure { isShort(percent: 110) ? .critical : isShort(percent: 150) ? .tight : .none }
 
     /// Whether free space is below the minimum. The node then accepts no mail, and the remaining space is left to the queue.
@@ -99,7 +99,7 @@ final class HistoryUpkeep: Sendable {
 
     // MARK: Quarantine
 
-    /// Sets damaged files aside. That invalidates the writer's positions, which a change in `condition.quarantines` signals.
+    /// Quarantines damaged files. This invalidates the writer's positions, so callers must watch `condition.quarantines`.
     func quarantine(_ writer: HistoryWriter?) throws(DatabaseError) {
         guard history.hasDamage else { return }
         writer?.closeDays()
@@ -137,7 +137,7 @@ final class HistoryUpkeep: Sendable {
         writer?.closeDays()
         try history.erasures.load()
         let hadPending = history.erasures.hasPending
-        // Whatever this call leaves undone, `tidy` completes.
+        // `tidy` later completes any erasure work that this call does not finish.
         defer { if history.erasures.hasPending { restartTidying() } }
         let rows = try history.erase(address, at: time, key: key)
         var isScrubbed = true
@@ -157,8 +157,8 @@ final class HistoryUpkeep: Sendable {
 
     private func restartTidying() { schedule.withLock { ($0.untidy, $0.tidyAt) = (nil, Instant(nanoseconds: 0)) } }
 
-    /// Applies pending erasures to the next day's file, and publishes its complaints. All days are visited after start-up and after
-    /// new erasures, one per call, so that new mail is recorded in between.
+    /// Applies pending erasures to one day's file, and publishes that day's complaints. All days are visited after start-up and
+    /// after new erasures, one day per call, so that new mail is recorded in between.
     private func tidy(_ writer: HistoryWriter?) throws(DatabaseError) {
         try history.erasures.load()
         var days: [Int]

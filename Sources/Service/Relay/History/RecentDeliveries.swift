@@ -8,7 +8,7 @@ extension MailHistory {
     private static let maximumRecalled = 200_000
     private static let recalledPerTurn = 1000
 
-    /// Tells the node which addresses accepted mail before it started, so that it can recognise a provider's outage. Blocks.
+    /// Tells the `Node` which addresses accepted mail before start-up, so that it can recognise a provider's outage. Blocks.
     func recallDeliveries(for host: NodeHost) throws(DatabaseError) {
         var query = MailQuery()
         query.state = .delivered

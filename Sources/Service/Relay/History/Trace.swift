@@ -20,7 +20,7 @@ package struct Trace: Sendable {
     package var messageIDField: String
     package var delivered: Int
     package var isFinished: Bool
-    /// How often another process took over its journal while it was unfinished.
+    /// How many times another process took over the message's journal before the message was finished.
     package var takeovers: Int
     /// Whether a recipient may have received the message twice.
     package var isUncertain: Bool
@@ -33,7 +33,7 @@ struct TraceBuilder {
     let id: MessageID
     private let node: String
     private var journal: JournalID?
-    /// The node that wrote the current frames. Events name it, so that every replica gives the same trace.
+    /// The node that wrote the frames being read. Events carry its name, so that every replica produces the same trace.
     private var writer: String
     private var accept: AcceptRecord?
     private(set) var home: JournalID?

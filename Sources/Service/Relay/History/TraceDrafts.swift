@@ -40,8 +40,8 @@ struct TraceDraft {
     }
 }
 
-/// Builds trace files in memory from the frames that the history reads anyway. When a journal is deleted, only the frames after
-/// its draft have to be read. Without a draft, the whole journal is read.
+/// Builds trace files in memory from the frames that the history reads anyway. When a journal is deleted, only the frames that its
+/// draft lacks have to be read from disk. Without a draft, the whole journal is read.
 final class TraceDrafts: Sendable {
     private struct State {
         var drafts: [JournalID: TraceDraft] = [:]

@@ -51,7 +51,7 @@ extension ScannedFrame {
         }
     }
 
-    /// Whether the frame with the subject added stays within the size limit of any cluster version that can read the original.
+    /// Whether adding the subject keeps the frame within the size limit of every cluster version that can read the original frame.
     private func hasRoom(for subject: String) -> Bool {
         let limit =
             header.bodyLength > FrameHeader.maximumBody ? FrameHeader.maximumAcceptBody : FrameHeader.maximumBody

@@ -3,8 +3,8 @@ internal import Primitives
 
 /// Finds where the trace of a deleted journal has to end.
 ///
-/// A node that was down while a journal was finished deletes its stale copy without updating it. That copy can end with
-/// messages that were never committed, which the history would count as waiting forever. The complete copies have the rest.
+/// A node that was down while a journal was finished deletes its stale copy without updating it. That copy can end with uncommitted
+/// messages, which the history would show as waiting forever. Other nodes' complete copies supply the later frames.
 struct UnconfirmedAccepts {
     struct Accept {
         let message: MessageID

@@ -61,7 +61,7 @@ extension RelayHandle {
         }
     }
 
-    /// Reloads a certificate and key wherever they are used. A concurrent reload wins; the next poll corrects it if stale.
+    /// Reloads a certificate and key wherever they are used. A concurrent reload takes precedence; the next poll fixes a stale one.
     private func renew(_ files: CertificateFiles, _ listeners: [ReloadableServer], on thread: WorkThread) async throws {
         let (old, upstreams) = await onLoop { [self] in (server.tls, deliveries.upstreams(using: files)) }
         let (new, clients) = try await thread.run {

@@ -13,7 +13,7 @@ package final class ClusterCredentials {
     private static let interval = Duration.milliseconds(250)
     /// After this time a change is in effect on every reachable node.
     package static let delay = interval * 2
-    /// How long a starting node authenticates nobody while it waits for its peers' records.
+    /// How long a starting node refuses all authentication while it waits for its peers' records.
     private static let catchUpTimeout = Duration.seconds(10)
 
     private unowned let host: NodeHost

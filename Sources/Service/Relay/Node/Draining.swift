@@ -5,8 +5,8 @@ internal import Node
 internal import Primitives
 internal import SMTPServer
 
-/// The host's state of a drain (`protocol.md`, 'Drain and stop'). While it waits for balancers and clients, the `Node` keeps
-/// serving, so mail that arrives meanwhile is delivered as usual. Only then is the `Node` told to hand over its journals.
+/// The host's state of a drain (`protocol.md`, 'Drain and stop'). While the host waits for balancers and clients, the `Node` keeps
+/// serving, so new mail is delivered as usual. After that wait, the `Node` is told to hand over its journals.
 struct Draining {
     enum Phase {
         case serving
@@ -36,7 +36,7 @@ struct Draining {
     }
 }
 
-/// The part of a drain's cluster record that concerns the node.
+/// The fields of a drain's cluster record that the draining node reads.
 private struct DrainRecord: Decodable {
     var timeout: String?
 }

@@ -15,8 +15,8 @@ internal import Synchronization
 
 /// Runs a `Node` on its event loop: feeds it events, and executes its effects in order.
 ///
-/// Disk writes and log lines are handed over once per turn of the loop, and each replica gets a turn's appends in one message. An
-/// event that an effect causes synchronously is queued until the pending effects have run.
+/// Disk writes and log lines are passed to their threads once per loop turn, and each replica gets a turn's appends in one message.
+/// If an effect synchronously causes an event, the event is queued until the pending effects have run.
 // Sendable: confined to the loop, which `feed` asserts in debug builds.
 package final class NodeHost: @unchecked Sendable {
     struct Surroundings {
@@ -29,7 +29,7 @@ package final class NodeHost: @unchecked Sendable {
         var quarantine: QuarantinedItems
         var dataPath: String
         var drainTimeout: Duration
-        /// Ends the process when continuing would break a promise to peers. It returns only in tests.
+        /// Ends the process when continuing would violate a protocol guarantee given to peers. Returns only in tests.
         var mustEnd: @Sendable (String) -> Void
     }
 
@@ -81,7 +81,7 @@ package final class NodeHost: @unchecked Sendable {
     private var streams: [StreamID: StreamFlow] = [:]
     /// Known peers, ordered so that the last entry for a node name is that node's current disk.
     var acquainted: [Acquaintance] = []
-    /// How many `Outcast`s this node last announced by gossip.
+    /// The number of `Outcast`s in this node's last gossip announcement.
     var toldOutcasts = 0
     var draining: Draining
     private var ticks: DeadlineTimer?
@@ -305,7 +305,7 @@ extension NodeHost {
         guard !isStopped else { return .refused(.shuttingDown) }
         let ticket = takeTicket()
         let id = submission.id
-        // With a content fingerprint, an identical message is a retry only if the client missed the reply, so watch for that.
+        // If deduplicated by content, a repeat counts as a retry only if the client missed the reply, so watch for a disconnect.
         let isWatched = client != nil && submission.fingerprint?.kind == .content
         let answer = await withUnsafeContinuation { continuation in
             submissions[ticket.number] = continuation
@@ -356,7 +356,7 @@ extension NodeHost {
         }
     }
 
-    /// Above 10,000 messages, counts are cached for 1 s per 100,000 messages, so that status requests do not slow down mail.
+    /// Above 10,000 messages, the queue counts are cached (1 s per 100,000 messages), so that status requests do not slow mail.
     func status() async -> NodeStatus {
         if let counted, counted.until > Clock.instant() {
             return borrow { $0.status(at: Clock.now(), queue: counted.queue) }

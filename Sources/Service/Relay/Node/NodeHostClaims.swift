@@ -9,7 +9,7 @@ extension NodeHost {
     func settle(_ claims: [DeliveryClaim]) async -> [KeptVerdict] {
         var verdicts = claims.map { _ in KeptVerdict.tryAgain }
         for round in 0...NodeHost.claimRetries where verdicts.contains(.tryAgain) && !isStopped {
-            // Most obstacles, such as an uncommitted frame or a takeover, last only milliseconds.
+            // Most causes of `.tryAgain`, such as an uncommitted frame or a takeover, last only milliseconds.
             if round > 0, await (try? loop.sleep(until: Clock.instant() + .milliseconds(50))) == nil { break }
             var local: [Int] = []
             for index in claims.indices where verdicts[index] == .tryAgain {

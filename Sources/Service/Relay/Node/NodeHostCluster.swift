@@ -7,7 +7,7 @@ package enum RecordOutcome: Hashable, Sendable {
     /// A majority of the known nodes has the write on disk.
     case done
     case refused(String)
-    /// No majority has confirmed the write yet. It remains in effect, and spreads as nodes respond.
+    /// No majority has confirmed the write yet. The write remains in effect, and is replicated once other nodes respond.
     case unanswered
 }
 
@@ -114,7 +114,7 @@ extension NodeHost {
     }
 }
 
-/// A process refused because its disk was rolled back. It is gossiped, since nodes that joined later cannot detect that.
+/// A process that is refused because its disk was rolled back. Gossiped, since nodes that joined later cannot detect the rollback.
 struct Outcast: Hashable {
     static let key = "outcasts"
 

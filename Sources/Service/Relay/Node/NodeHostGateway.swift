@@ -6,8 +6,8 @@ package import SMTP
 package import Submission
 package import Tracking
 
-/// The node as sessions and the pipeline see it. Streams and submissions are in `NodeHost.swift`, and incoming reports in
-/// `ReportMail.swift`.
+/// The node's interface for SMTP sessions and the submission pipeline. The methods for streams and submissions are in
+/// `NodeHost.swift`, and those for incoming reports in `ReportMail.swift`.
 extension NodeHost: NodeGateway {
     package func admission() -> Reply? { borrow { $0.admission(at: Clock.now()) } }
 

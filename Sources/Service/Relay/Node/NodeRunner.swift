@@ -35,7 +35,7 @@ package final class NodeRunner: Sendable {
         package var diskBroke: @Sendable (FileError) -> Void = { error in
             endProcess("baton: \(error); stopping, because the state of the disk is unknown after a failed sync")
         }
-        /// Ends the process when continuing would break a promise to peers. It returns only in tests.
+        /// Ends the process when continuing would violate a protocol guarantee given to peers. Returns only in tests.
         package var mustEnd: @Sendable (String) -> Void = { reason in endProcess("baton: stopping: \(reason)") }
 
         package init() {}

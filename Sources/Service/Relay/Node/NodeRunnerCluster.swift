@@ -57,7 +57,7 @@ extension NodeHost {
     }
 }
 
-/// The secret from which decoy passwords are derived: the cluster's, or for a single node one in its data directory.
+/// The secret from which decoy passwords are derived: the cluster secret or, on a single node, a file in the data directory.
 func loginSecret(_ configuration: Configuration, _ directory: DataDirectory) throws -> [UInt8] {
     if let secret = try configuration.cluster.readSecrets().first { return secret }
     let name = "login.secret"

@@ -34,7 +34,7 @@ extension NodeHost {
     func clearWhenRecorded(_ file: CrashFile) {
         guard !file.crashes.isEmpty, !borrow({ $0.hasUnrecordedCrashes }) else { return }
         loop.spawnLocal {
-            // Once a majority confirms this empty write, it also has this node's earlier writes, including the crash records.
+            // A majority that confirms this empty write also has this node's earlier writes, including the crash records.
             var outcome = RecordOutcome.unanswered
             while outcome == .unanswered, !self.isStopped {
                 outcome = await self.record(within: .seconds(10)) { .records($0, [], by: "") }

@@ -5,7 +5,7 @@ package import Primitives
 extension Configuration {
     /// The settings of the node's state machine. The replica's disk id comes from the data directory.
     ///
-    /// - Parameter incarnation: This process's incarnation. A reload does not change it, and may omit it.
+    /// - Parameter incarnation: This process's incarnation. A reload ignores the value.
     package func nodeConfiguration(replica: ReplicaID, incarnation: UInt64 = 1, seed: UInt64) -> NodeConfiguration {
         var result = NodeConfiguration(
             cluster: cluster.name, replica: replica, hostname: smtp.hostname, upstreams: upstreams, routes: routes,
@@ -34,7 +34,7 @@ extension Configuration {
         result.domainKeys = domainKeys
         if let minimumFree = node.minimumFree {
             result.minimumFree = minimumFree
-            // A configured minimum of free space applies as it is, whatever the size of the disk.
+            // A configured minimum of free space is not scaled to the size of the disk.
             result.minimumFreeShare = 0
         }
         return result

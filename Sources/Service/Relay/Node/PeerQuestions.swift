@@ -12,7 +12,7 @@ final class PeerQuestions {
     typealias Answerer = @Sendable ([UInt8], ReplicaID) async -> [UInt8]
 
     static let part = 256 << 10
-    /// The largest response is a backup page with a message of the maximum size, 1 GiB, in base64.
+    /// The maximum response size. The largest response is a backup page with a 1 GiB message (the maximum) in base64.
     static let longest = 1536 << 20
     /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
     static let window = 1 << 20
@@ -199,7 +199,7 @@ struct AnswerMemory {
     private var order = Deque<(id: ULID, at: Instant)>()
     private var size = 0
 
-    /// A request whose response was not cached stays `working`, so its duplicates get no response.
+    /// If a response was too large to cache, its request stays `working`, so duplicates of the request get no response.
     mutating func recall(_ id: ULID, at now: Instant) -> Recollection {
         forget(now)
         guard let entry = entries[id] else { return .unknown }

@@ -5,8 +5,8 @@ internal import Platform
 internal import Primitives
 internal import Synchronization
 
-/// Watches what the node's state machine cannot see: the event loop itself, file descriptors, and the log's reader. A timer on
-/// the loop takes the samples, and any thread can read them without waiting for the loop.
+/// Monitors what the `Node` cannot see: event loop delay, file descriptor exhaustion and a blocked log reader. A timer on the loop
+/// takes the samples, and any thread can read them without waiting for the loop.
 package final class ProcessHealth: Sendable {
     private static let interval = Duration.milliseconds(500)
     /// How long descriptor exhaustion stays reported once seen, because at the limit descriptors are constantly freed and reused.
@@ -19,7 +19,7 @@ package final class ProcessHealth: Sendable {
 
     init(log: LogWriter) { self.log = log }
 
-    /// By how much the event loop is late for its next sample.
+    /// How far the event loop is behind schedule for its next sample.
     package var loopDelay: Duration {
         max(.zero, Clock.instant() - lastSample.withLock { $0 } - ProcessHealth.interval)
     }

@@ -14,7 +14,7 @@ final class RecordsBarrier {
 
     init(_ host: NodeHost) { self.host = host }
 
-    /// Returns false without a live majority, and after `timeout`, because an operator must be able to act while peers hang.
+    /// Returns false if no majority is live or `timeout` passes. The wait is bounded so that an operator can act while peers hang.
     func wait() async -> Bool {
         let (host, peers, deadline) = (host, host.livePeers, Clock.instant() + RecordsBarrier.timeout)
         for peer in peers {
@@ -29,7 +29,7 @@ final class RecordsBarrier {
         }
         let majority = (host.peerNames.count + 1) / 2
         let needed = min(majority, peers.count)
-        // Wait until normal replication has delivered the records that enough peers' digests list.
+        // Wait until normal replication has delivered all records that are listed in the digests of `needed` peers.
         while digests.count(where: { digest in host.borrow { $0.hasRecords(in: digest) } }) < needed {
             guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return false }
         }

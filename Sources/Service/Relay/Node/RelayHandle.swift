@@ -32,7 +32,7 @@ package final class RelayHandle: @unchecked Sendable {
     private let disk: DiskThread
     /// Runs traces one at a time on a separate thread, because tracing an unknown message scans the whole history.
     private let tracer: WorkThread
-    /// Callers have timed out after this long, so the trace is abandoned.
+    /// A trace is abandoned after this long, because its caller has timed out by then.
     private static let traceTimeout = Duration.seconds(25)
     let history: History
     let certificateWatch = Mutex(CertificateWatch())
@@ -225,7 +225,7 @@ package final class RelayHandle: @unchecked Sendable {
     /// Applies the reloadable settings. If a certificate, secret or address is unusable, it throws and changes nothing.
     ///
     /// - Parameter others: Applies the caller's own prepared changes. It runs once the reload can no longer fail, before logging.
-    /// - Parameter isCheck: Stops before the first change.
+    /// - Parameter isCheck: Only validates the configuration, and changes nothing.
     package func reload(
         _ file: Configuration, isCheck: Bool = false, with others: () async -> Void = {}
     ) async throws -> ReloadOutcome {

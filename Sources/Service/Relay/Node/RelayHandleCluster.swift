@@ -59,7 +59,7 @@ extension RelayHandle {
         await commit { .records($0, records, by: by) }
     }
 
-    /// Nil while the suppression list is in the cluster's records.
+    /// Returns nil while the suppression list is still kept in the cluster records.
     package func suppressionStore() async -> SuppressionStore? { await onLoop { [host] in host.store?.suppressions } }
 
     /// Nil before cluster version 2.

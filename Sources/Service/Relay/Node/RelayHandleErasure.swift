@@ -16,7 +16,7 @@ extension RelayHandle {
         try await mail?.importFeedbackFiles(deleting: true, &imported)
     }
 
-    /// The ids of the local journal files that were opened by `time`, and so may hold mail from before it.
+    /// The ids of the local journal files that were opened at or before `time`, and so may hold mail from that period.
     package func journalFiles(openedBy time: WallTime) async throws(DatabaseError) -> Set<String> {
         let journals = try await run(on: host.disk.helpers.background) { [directory] in try directory.journals() }
         return Set(journals.filter { $0.ulid.time <= time }.map(\.description))
@@ -30,8 +30,8 @@ extension RelayHandle {
         }
     }
 
-    /// Discards kept messages with an erased address from the journals that this node owns. Returns true once no local journal
-    /// holds such a message that has been kept since `time` or earlier.
+    /// Discards messages that are kept for resending and contain an erased address, from the journals that this node owns. Returns
+    /// true once no local journal holds such a message that has been kept since `time` or earlier.
     package func discardErasedMail(_ erasures: Erasures, keptBy time: WallTime) async -> Bool {
         var (isDone, next) = (true, Optional(0))
         while let start = next {

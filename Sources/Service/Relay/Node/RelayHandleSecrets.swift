@@ -3,7 +3,7 @@ internal import Platform
 internal import Routing
 
 extension RelayHandle {
-    /// Checks the upstreams' token and password files now, so that a broken renewal shows before a login fails.
+    /// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.
     func secretFileProblems() -> [Problem] {
         presentConfiguration.upstreams.compactMap { upstream in
             guard let file = upstream.login?.files.first?.path else { return nil }

@@ -8,8 +8,8 @@ final class Peer {
     let id: ReplicaID
     /// The address that the peer advertised in its last `Hello`.
     var address: String
-    /// The IP address and port of the peer's current process. A refused connection there proves its death, whereas a
-    /// host name may resolve to another machine by then.
+    /// The IP address and port of the peer's current process. A refused connection to this endpoint proves that the process is
+    /// dead. A host name would not do, because it may resolve to another machine by then.
     var endpoint: SocketAddress?
     /// The incarnation in the peer's last `Hello`; 0 before the first.
     var incarnation: UInt64 = 0
@@ -36,7 +36,7 @@ final class Peer {
 
     var isConnected: Bool { dialed != nil || accepted != nil }
 
-    /// The connection to send on. The one that this node dialed is preferred.
+    /// The connection to send on: the outgoing one if it exists, otherwise the incoming one.
     var sending: PeerConnection? { dialed ?? accepted }
 
     /// Waits until the dialed connection has ended, or at most until `instant`.

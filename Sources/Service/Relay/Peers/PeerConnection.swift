@@ -4,10 +4,10 @@ internal import Primitives
 
 /// A connection to a peer, after the exchange of `Hello` messages. Confined to the loop.
 ///
-/// Messages of one turn are sent in one write. Under backpressure they wait in two queues, and *bulk* messages (journal
-/// data, answers to queries) yield to all others. So a heartbeat or acknowledgement waits behind at most `window` + one
-/// frame + `unsent` bytes. Each queue keeps its order, so a journal's appends arrive in order; the protocol tolerates
-/// reordering between the queues. A second connection for bulk would cost a system call per turn.
+/// Messages of one loop turn are sent in one write. Under backpressure they wait in two queues, and *bulk* messages (journal data,
+/// query responses) have the lower priority. So a heartbeat or acknowledgement waits behind at most `window` + one frame + `unsent`
+/// bytes. Each queue is FIFO, so a journal's appends arrive in order; the protocol tolerates reordering between the queues. A
+/// second connection for bulk messages would cost a system call per turn.
 final class PeerConnection {
     enum Origin { case dialed, accepted }
 
@@ -41,7 +41,7 @@ final class PeerConnection {
         self.peers = peers
     }
 
-    /// Bytes that the kernel has not taken yet.
+    /// The number of bytes that have not been passed to the kernel yet.
     var queued: Int { queuedHere + connection.queuedOutput }
     var isOpen: Bool { connection.isOpen && decided == nil }
 
@@ -122,7 +122,7 @@ final class PeerConnection {
         connection.close()
     }
 
-    /// Closes a connection that was replaced or is no longer needed. The caller detaches it, so no loss is reported.
+    /// Closes a connection that was replaced or is no longer needed. The caller detaches it, so no disconnect is reported.
     func discard() { end(.closedByUs) }
 
     // MARK: Receiving
@@ -186,7 +186,7 @@ final class PeerConnection {
         }
     }
 
-    /// Prefers an earlier write error, because after a write times out the socket looks as if the peer had closed it.
+    /// Returns the earlier write error, if any, instead of `end`: after a write times out, the socket looks closed by the peer.
     private func ended(orElse end: ProcessWatch.End) -> ProcessWatch.End {
         if case .reset(let number)? = connection.writeFailure { return ProcessWatch.End(errorNumber: number) }
         return end
@@ -194,7 +194,7 @@ final class PeerConnection {
 }
 
 extension ProcessWatch.End {
-    /// Only a reset comes from the peer's machine. ETIMEDOUT and EHOSTUNREACH prove nothing about its process.
+    /// Only a reset originates from the peer's machine. ETIMEDOUT and EHOSTUNREACH prove nothing about the peer's process.
     init(errorNumber: Int32) { self = SystemErrors.isReset(errorNumber) ? .reset : .timedOut }
 }
 

@@ -56,7 +56,7 @@ extension Peers {
                 warnRefused(
                     by: "\(theirs.from.node) (\(address))", theirs.refusal, cause: theirs.refusalCause)
             }
-            // Report the refusing peer's id only if its name is the expected one, so that the next attempt names its current disk.
+            // Report the peer's id only if its node name is the expected one, so that the next `Hello` addresses its current disk.
             throw GreetingFailure(
                 dialed: .rejected(theirs.refusal, peer?.node == theirs.from.node ? theirs.from : nil))
         }
@@ -191,7 +191,7 @@ extension Peers {
 
     // MARK: Both sides
 
-    /// Whether the nodes are compatible but differ in their active version. That resolves itself, so it is not logged.
+    /// Whether the nodes are compatible but have different active versions. Such a mismatch is temporary, so it is not logged.
     ///
     /// - Parameter spoken: This node's versions during the handshake. It may have adopted the peer's version since.
     private func isOtherVersion(_ hello: Hello, than spoken: ClosedRange<UInt32>) -> Bool {
@@ -199,8 +199,8 @@ extension Peers {
             && hello.protocols.lowerBound != spoken.lowerBound
     }
 
-    /// Adopts a peer's higher active version. A member of an existing cluster does not adopt it from an unknown disk,
-    /// because that node may have finalized the version while it ran standalone.
+    /// Adopts a peer's higher active cluster version. A member of an existing cluster never adopts a version from an unknown disk,
+    /// because that peer may have finalized the version while it ran standalone.
     func learnVersion(_ hello: Hello) {
         guard hello.cluster == settings.cluster, hello.protocols.lowerBound > acquaintances.protocols.lowerBound
         else { return }

@@ -3,7 +3,7 @@ internal import Primitives
 
 /// The exchange in which `baton setup` on a new host gets a node's settings (`protocol.md`, 'Addressed').
 package enum Joining {
-    /// Sent instead of a `Hello`, in one TLS record. Read as a message's length it is too large, so older nodes refuse it.
+    /// Sent instead of a `Hello`, in one TLS record. Older nodes parse it as an oversized message length, and refuse it.
     static let request = Array("JOIN VERSION 1\n".utf8)
     static let timeout = Duration.seconds(30)
     package static let maximumSize = 64 << 20

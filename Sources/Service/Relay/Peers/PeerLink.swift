@@ -4,7 +4,7 @@ internal import Primitives
 
 /// Keeps a connection to one address open, and redials with backoff. Confined to the loop.
 ///
-/// Several addresses may turn out to lead to the same peer. Their links then idle while one of them is connected.
+/// Several addresses may lead to the same peer. While one of those links is connected, the others stay idle.
 final class PeerLink {
     let address: HostPort
     var isSeed: Bool

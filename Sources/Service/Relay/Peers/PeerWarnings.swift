@@ -70,7 +70,7 @@ extension Peers {
     func cause(of refusal: Acquaintances.Refusal, _ hello: Hello) -> Hello.RefusalCause {
         switch refusal {
         case .nameTaken: .nameTaken
-        // Only the disk differs. A different node name means a wrong address instead, which the operator must see.
+        // Only the disk id differs. If the node name differed, the address would be wrong, which the operator must be told.
         case .notHere where hello.toNode == settings.me.node: .otherDisk
         default: .other
         }

@@ -22,7 +22,7 @@ package final class Peers {
     private let sink: (ClusterEvent) -> Void
     private let live: () -> [ReplicaID]
     private let isForgotten: (ReplicaID) -> Bool
-    /// Called if the listener fails. The process must then exit, because peers' probes would take it for dead.
+    /// Called if the listener fails. The process must then exit, because peers that probe it would conclude that it is dead.
     package var listenerFailed: ((String) -> Void)?
     /// Called when a peer has reported its wall clock.
     var clockHeard: () -> Void = {}
@@ -38,7 +38,7 @@ package final class Peers {
     private var ungreeted: [Connection] = []
     private var knocks: Set<ReplicaID> = []
     private var warnings = PeerWarnings()
-    /// Kept apart from `warnings`, which `status` reports as refusals.
+    /// Clock offset warnings. They are separate from `warnings`, which `status` reports as refusals.
     private var clockWarnings = PeerWarnings()
     /// Peers that are refused because their disk was rolled back, with the incarnation of the refused process.
     private(set) var outcasts: [ReplicaID: UInt64] = [:]
@@ -247,7 +247,7 @@ package final class Peers {
         return hello.address != peer.address || connection.peer.address != accepted.connection.peer.address
     }
 
-    /// Refuses a peer's process after another node found that its disk was rolled back, which this node may be unable to detect.
+    /// Refuses a peer's process after another node found the peer's disk rolled back, which this node may be unable to detect.
     package func turnOut(_ peer: ReplicaID, incarnation: UInt64) {
         guard outcasts.updateValue(incarnation, forKey: peer) != incarnation, let known = peers[peer],
             known.incarnation == incarnation
@@ -288,7 +288,7 @@ package final class Peers {
         return adopted
     }
 
-    /// The peer's verified listening address: the one dialed, or the advertised one if the connection came from its IP.
+    /// The peer's verified listening address: the dialed address, or the advertised one if the connection came from the same IP.
     private func endpoint(_ greeted: Greeted, _ origin: PeerConnection.Origin) -> SocketAddress? {
         let remote = greeted.connection.peer
         if origin == .dialed { return remote }
@@ -296,9 +296,9 @@ package final class Peers {
         return claimed
     }
 
-    /// Closes the connections that a new one supersedes: the older one in its direction, and those of the peer's earlier process.
-    /// After a partition (the peer reconnects, or had gone quiet) it also closes the one in the other direction, which TCP's
-    /// retransmission backoff may stall for as long as the partition lasted.
+    /// Closes the connections that a new one supersedes: the older one in the same direction, and those of the peer's earlier
+    /// process. After a partition (the peer reconnects, or had gone quiet), also closes the connection in the other direction,
+    /// which TCP's retransmission backoff may stall for as long as the partition lasted.
     private func closeSuperseded(
         _ peer: Peer, _ incarnation: UInt64, _ origin: PeerConnection.Origin, _ now: Instant
     ) {
@@ -346,7 +346,7 @@ package final class Peers {
         compareClocks(peer, hello)
     }
 
-    /// The `Now.origin` of each connected peer's wall clock, by this node's monotonic clock.
+    /// The `Now.origin` of each connected peer's wall clock, relative to this node's monotonic clock.
     var clockOrigins: [WallTime] { peers.values.filter(\.isConnected).compactMap(\.clockOrigin) }
 
     private func compareClocks(_ peer: Peer, _ hello: Hello) {
@@ -402,7 +402,7 @@ package final class Peers {
 
     // MARK: Warnings and status
 
-    /// Logs a warning about a peer, at most once a minute. Repeats are recognised by `once`, or else by `reason`.
+    /// Logs a warning about a peer, at most once a minute. The deduplication key is `once`, or `reason` if `once` is nil.
     func warn(
         _ event: StaticString, about: String, once: String? = nil, _ reason: String, remedy: String = "",
         cause: Hello.RefusalCause = .other

@@ -39,8 +39,8 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 ///     audit/, requests/       the audit log, and responses to idempotent requests; `*.db` before cluster version 3
 ///     admin.sock              the admin API
 package final class DataDirectory: Sendable {
-    /// The oldest supported format. The stored format is the disk's cluster version plus one (`VersionGate`), so that a
-    /// build refuses to start on data that it may be unable to read.
+    /// The oldest supported data directory format. A directory's format is its cluster version plus one (`VersionGate`), so that an
+    /// older build refuses to start on data that it may be unable to read.
     package static let format = 2
 
     package let path: String
@@ -196,7 +196,7 @@ package final class DataDirectory: Sendable {
         }.sorted()
     }
 
-    /// The journal copies that were set aside because a replica with a rolled-back disk had voted in them.
+    /// The journal copies that were set aside because a replica with a rolled-back disk had voted in those journals.
     package func rescuedFiles() throws(FileError) -> [(journal: JournalID, path: String)] {
         try directoryEntries(journalsPath).filter { $0.hasSuffix(DataDirectory.rescuedSuffix) }.sorted().compactMap {
             name in

@@ -10,7 +10,7 @@ struct RunningCompaction: Sendable {
     let checkpoint: Range<UInt64>
     /// The offset up to which the old file has frames.
     var end: UInt64
-    /// The old file was truncated or deleted meanwhile, so the new one is of no use.
+    /// The old file was truncated or deleted during the compaction, so the new file must be discarded.
     var isObsolete = false
 }
 
@@ -75,7 +75,7 @@ extension DiskThread {
         case .written(let rewrite, let end): try install(rewrite, writtenTo: end, compaction)
         case .needsRoom(let needed, let reason):
             noteFull()
-            // Compaction frees more space than it needs, so it may use the disk reserve, provided that it can then complete.
+            // Compaction frees more space than it needs, so it may use the disk reserve if that is enough to complete it.
             guard let space = noteSpace(), needed <= space.free.bytes + reserve.held, reserve.release(bytes: needed)
             else { return answer(journal, upTo: 0, failure: reason) }
             compact(journal, checkpoint: compaction.checkpoint, end: compaction.end)

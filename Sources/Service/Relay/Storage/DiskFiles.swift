@@ -239,7 +239,7 @@ private struct ScanReading {
         self.report = report
     }
 
-    /// Errors only end the scan early: the node notices that frames are missing, and handles that.
+    /// An error only ends the scan early. The `Node` detects and handles the missing frames.
     mutating func run(_ file: OpenJournal?, upTo end: UInt64) {
         if let file {
             _ = try? scanJournal(

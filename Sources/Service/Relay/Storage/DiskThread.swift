@@ -9,8 +9,8 @@ internal import Synchronization
 /// The only thread that writes a node's journals and ledger. It does group commit: it writes all queued jobs, syncs
 /// each changed file once, and reports what is durable (architecture.md, 'Threads').
 ///
-/// The jobs of one journal run in order. The queue is processed in *steps*, each of which takes the leading jobs of one
-/// kind from every journal. So the promises for all journals of a dead owner need only one sync of the ledger.
+/// The jobs of one journal run in order. The queue is processed in *steps*: each step takes the first jobs of every journal, as
+/// long as they are of one `Kind`. So storing the promises for all journals of a dead owner needs only one sync of the ledger.
 ///
 /// On a full disk no job is dropped: it is retried at once using the reserve, and then every second. Any other error
 /// ends the process, because the state of the disk is unknown after a failed sync.
@@ -104,7 +104,7 @@ final class DiskThread: @unchecked Sendable {
     }
 
     private func run() {
-        // Report free space first, because the node accepts no mail until it knows.
+        // Report free space first, because the node accepts no mail until it has received that report.
         noteSpace()
         reportEvents()
         removeLeftovers()
@@ -159,7 +159,7 @@ final class DiskThread: @unchecked Sendable {
         isFull = true
     }
 
-    /// Call it after a sync. It reports progress during a long batch, so that a slow disk does not count as stalled.
+    /// Reports progress during a long batch, so that a slow disk is not mistaken for a stalled one. Call it after each sync.
     func reportIfSlow() {
         let now = Clock.instant()
         guard now - respondedAt > .milliseconds(500) else { return }
@@ -196,7 +196,7 @@ final class DiskThread: @unchecked Sendable {
         }
     }
 
-    /// Fills `step` with each journal's leading jobs of one kind, and returns it: that of the first runnable job, or nil if none.
+    /// Fills `step` with each journal's leading jobs of the first runnable job's kind. Returns that kind, or nil if no job can run.
     private func takeStep() -> Kind? {
         step.removeAll(keepingCapacity: true)
         if !blocked.isEmpty { dropJobsOfRetiredJournals() }

@@ -74,7 +74,7 @@ extension DiskThread {
         putBack(late)
     }
 
-    /// Extends the run's file. If the write fits but a whole chunk does not, reports a full disk early.
+    /// Extends the run's file. If there is space for the write but not for a whole chunk, already reports the disk as full.
     private func grow(_ run: Run) throws(FileError) {
         do throws(FileError) {
             let room = try withReserve { () throws(FileError) in

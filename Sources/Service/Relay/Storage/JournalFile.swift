@@ -5,14 +5,14 @@ internal import Primitives
 /// One journal's file, on the disk thread. It is zero-filled ahead of small writes, so that syncing them changes no metadata
 /// (`architecture.md`, 'Storage rules').
 struct JournalFile {
-    /// Small, because an append may wait for the zero-filling: 8 MiB took 80 ms at 100 MB/s (measured 2026-11).
+    /// The zero-fill size. It is small because an append may wait for the fill: 8 MiB took 80 ms at 100 MB/s (measured 2026-11).
     static let chunk: UInt64 = 1 << 20
     private static let block: UInt64 = 4096
     /// Writes of about this size or more skip zero-filling: writing every byte twice would cost more than syncing the metadata.
     private static let largeWrite: UInt64 = 48 << 10
 
     let file: OpenJournal
-    /// The file is zeroed, or written, up to here.
+    /// The offset up to which the file is zero-filled or written.
     private(set) var length: UInt64
     /// The offset where compacted data ends; 0 if there is none.
     private var compactedEnd: UInt64

@@ -3,7 +3,7 @@ internal import Journal
 internal import Platform
 internal import Primitives
 
-/// Rewrites a journal's file in another layout. One rename replaces the old file, so a crash leaves one of the two.
+/// Rewrites a journal's file in another layout. An atomic rename replaces the old file, so a crash leaves one complete file.
 struct JournalRewrite: Sendable {
     /// The suffix of the temporary file. Leftover files with this suffix are deleted at start-up.
     static let suffix = ".new"

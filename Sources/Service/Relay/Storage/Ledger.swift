@@ -3,9 +3,9 @@ internal import Primitives
 
 /// The durable state of a disk's journals besides their frames (`protocol.md`, 'What a replica keeps').
 ///
-/// It is one checksummed file (7 kB for 100 journals) that is replaced atomically. So one sync stores the promises for
-/// all journals of a dead owner, and a tombstone replaces a promise in one step. A crash cannot tear the file, so an
-/// unreadable ledger means damage, and the disk counts as lost.
+/// The ledger is one checksummed file (7 kB for 100 journals) that is replaced atomically. So one sync stores the promises for all
+/// journals of a dead owner, and a tombstone replaces a promise in one step. A crash cannot tear the file, so an unreadable ledger
+/// means damage, and the disk counts as lost.
 struct Ledger: Hashable, Sendable {
     private static let magic: UInt32 = 0x4c44_4731
 

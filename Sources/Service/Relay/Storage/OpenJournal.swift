@@ -2,7 +2,7 @@ internal import Journal
 package import Platform
 package import Primitives
 
-/// A journal's file, addressed by the journal's offsets whether it is compacted or not (`JournalLayout`).
+/// A journal's file. Callers use journal offsets, which `JournalLayout` maps to file positions if the file is compacted.
 package final class OpenJournal: Sendable {
     package let file: OpenFile
     let layout: JournalLayout
@@ -38,7 +38,7 @@ package final class OpenJournal: Sendable {
         }
     }
 
-    /// Whether compaction has dropped none of these bytes.
+    /// Whether the file still has all of these bytes, which compaction might have dropped.
     func stores(_ offset: UInt64, count: Int) -> Bool {
         offset >= layout.tail
             || layout.stored(offset..<offset + UInt64(count)).reduce(0) { $0 + $1.range.count } == count

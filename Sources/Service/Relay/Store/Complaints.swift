@@ -8,8 +8,8 @@ internal import SQLiteDatabase
 package import Submission
 
 extension MatchedReport {
-    /// A complaint about list mail is an unsubscribe from all lists of its sender. Unlike a suppression, it never expires, and does
-    /// not affect mail without a list.
+    /// Whether this is a complaint about list mail, which unsubscribes the recipient from all lists of the sender. Unlike a
+    /// suppression, the unsubscribe never expires, and does not affect mail that belongs to no list.
     var endsListMail: Bool { record.kind == .complained && isCertain && hasList }
 }
 

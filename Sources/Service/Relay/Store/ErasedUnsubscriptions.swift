@@ -7,14 +7,14 @@ internal import Store
 
 /// The unsubscribes of erased addresses, which stay in force under a keyed hash (`store.md`, 'Erased unsubscribes').
 ///
-/// An entry's key is `USER⇥LIST⇥HASH KEY⇥HASH`. It has the value and the time of the entry that it replaces.
+/// An entry's key is `USER⇥LIST⇥HASH KEY⇥HASH`. Its value and time are those of the plain entry that it replaces.
 enum ErasedUnsubscriptions {
     static let collection = "erased-unsubscribes"
 
     /// The hash keys in use for this list: nearly always none or one.
     static func hashKeys(ofList prefix: String, in file: StoreFile) throws(DatabaseError) -> [String] {
         var keys: [String] = []
-        // Skip all entries of the last hash key: they continue with a tab, and a line feed sorts directly after that.
+        // Skip all entries of the previous hash key: their keys continue with a tab, and a line feed sorts right after a tab.
         while let next = try file.keys(in: collection, after: prefix + (keys.last ?? "") + "\n", limit: 1).first,
             let key = next.removing(prefix: prefix)?.split(atFirst: "\t")?.before
         {
@@ -57,7 +57,7 @@ extension Unsubscriptions {
         }
     }
 
-    /// Restores the plain entries of erased addresses that a client has named again, so that listings show their unsubscribes.
+    /// Restores the plain entries of erased addresses that a client has submitted again, so that listings show their unsubscribes.
     package func reveal(_ addresses: [String], user: String, list: String) async throws(DatabaseError) {
         let entries = try await store.read { file throws(DatabaseError) -> [StoreEntry] in
             var subjects: [Unsubscription] = []

@@ -3,14 +3,14 @@ package import Primitives
 /// When and how an address came to be excluded from a list's mail (`store.md`, 'Unsubscribes').
 package struct OptOut: Hashable, Sendable {
     package enum Origin: String, CaseIterable, Sendable {
-        /// The recipient used the unsubscribe page, or the button of the mailbox provider.
+        /// The recipient used the unsubscribe page, or the mailbox provider's unsubscribe button.
         case recipient
         case complaint
         case `operator`
-        /// An API key's request.
+        /// An application requested the opt-out with an API key.
         case application
         case `import`
-        /// The address has not opted in. This is the only origin that a later opt-in ends.
+        /// The address has not opted in. This is the only kind of opt-out that a later opt-in cancels.
         case neverSubscribed = "never-subscribed"
         /// Recorded before cluster version 3.
         case unknown
@@ -31,7 +31,7 @@ package struct OptOut: Hashable, Sendable {
         return stored
     }
 
-    /// Nil for a removal marker.
+    /// Decodes a stored value. Returns nil for the empty value of a removed entry.
     init?(stored value: [UInt8]) {
         let parts = value.split(separator: 0x09)
         guard let time = parts.first.flatMap({ WallTime(rfc3339: $0) }) else { return nil }

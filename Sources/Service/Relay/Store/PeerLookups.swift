@@ -17,7 +17,7 @@ final class PeerLookups {
 
     init(_ host: NodeHost) { self.host = host }
 
-    /// Waits until a peer responds or this node has caught up. Stops asking if the node has no majority.
+    /// Retries until a peer responds or this node has caught up. Gives up if no majority of the nodes is live.
     func find(_ keys: [String], while isBehind: () -> Bool) async -> [StoreEntry] {
         let host = host
         var (rest, found) = (keys.filter { $0.utf8.count <= PeerLookups.longestKey }[...], [StoreEntry]())

@@ -26,7 +26,7 @@ final class RequestClaims {
 
     private struct Grant {
         var token: UInt64
-        /// The holder's process; nil for this one.
+        /// The peer process that holds the grant; nil if this process holds it.
         var holder: (disk: ReplicaID, incarnation: UInt64?)?
         var until: Instant
     }
@@ -50,14 +50,14 @@ final class RequestClaims {
             var claim = RequestClaim(name: name)
             if grant(name, claim.token, to: nil) {
                 claim.voters = host.livePeers.filter { voters?.contains($0) ?? true }
-                // Require only as many votes as peers are live. Without a majority, the journals decide whether to accept mail.
+                // Require no more votes than there are live peers. Without a majority, the journals decide whether to accept mail.
                 let needed = voters == nil ? min(host.clusterSize / 2, claim.voters.count) : claim.voters.count
                 let ballot = await vote(on: claim, needing: needed)
                 claim.response = ballot.response
                 if ballot.missing <= 0 || claim.response != nil { return claim }
                 release(claim)
             }
-            // Random, so that two claimants that have split the vote do not do so again.
+            // Back off for a random time, so that two claimants that split the vote do not collide again.
             guard await host.pause(.milliseconds(Int64.random(in: 10...100))) else { break }
         } while Clock.instant() < deadline
         return nil
@@ -117,7 +117,7 @@ final class RequestClaims {
             return [RequestClaims.mark]
         }
         let isGranted = grant(name, token, to: peer)
-        // Read after the grant: the last holder stored its response on a majority before it released the name.
+        // Read only after granting: the previous holder stored its response on a majority before it released the claim.
         let stored = await host.stores.withLock { $0[.requests] }?.read { file throws(DatabaseError) in
             try file.entries([name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
         }

@@ -49,7 +49,7 @@ final class StoreHost {
         }
     }
 
-    /// Whether this node has all changes of its live peers, and forms a majority with them.
+    /// Whether this node has every change from its live peers, and these peers form a majority together with this node.
     var isCurrent: Bool { store.status.caughtUp.isSuperset(of: host.livePeers.map(\.node)) && host.hasLiveMajority }
 
     /// Fetches every change that any node has confirmed so far. Returns false if that fails; the store logs its own failures.
@@ -61,7 +61,7 @@ final class StoreHost {
         return true
     }
 
-    /// Updates `suppressions.isBehind`. Start-up, a lost majority or a replication backlog sets it, and catching up clears it.
+    /// Updates `suppressions.isBehind`: true after start-up, a lost majority or a replication backlog, until the store catches up.
     private func reviewLag() async {
         let status = store.status
         let hasBacklog = host.livePeers.contains { status.backlog[$0.node] != nil }
@@ -69,7 +69,7 @@ final class StoreHost {
         // Also require that every live peer's log was read once, because new, empty nodes can form a majority by themselves.
         guard suppressions.isBehind, await catchUp(), store.status.unread.isDisjoint(with: host.livePeers.map(\.node))
         else { return }
-        // Posted, so that the keys of the fetched entries reach the node's filter first.
+        // Post this to the loop, so that the keys of the fetched entries reach the node's Bloom filter first.
         host.loop.post { [weak host] _ in host?.store?.suppressions.isBehind = false }
     }
 
@@ -101,7 +101,7 @@ final class StoreHost {
 }
 
 extension NodeHost {
-    /// - Parameter isNew: The version was not active when the process started, so there is no file yet.
+    /// - Parameter isNew: The store's cluster version became active after the process started, so the store has no file yet.
     func openStoreIfActive(isNew: Bool) {
         if store == nil, borrow({ $0.mayWrite(StoreChannel.store.version) }) {
             store = StoreHost(self)
@@ -129,7 +129,7 @@ extension NodeHost {
 
     var hasLiveMajority: Bool { 2 * (Set(livePeers.map(\.node)).count + 1) > clusterSize }
 
-    /// Returns false if the node has stopped, which ends the calling task's loop.
+    /// Sleeps for `time`. Returns false if the node has stopped or the sleep was cancelled, so that the caller can end its loop.
     func pause(_ time: Duration) async -> Bool {
         do { try await loop.sleep(until: Clock.instant() + time) } catch { return false }
         return !isStopped

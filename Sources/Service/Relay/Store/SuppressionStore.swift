@@ -14,7 +14,7 @@ package final class SuppressionStore: @unchecked Sendable {
     private static let prefixes = [collection: Suppression.prefix, Unsubscriptions.collection: Unsubscription.prefix]
     /// The maximum number of keys or records that one turn of the loop handles.
     private static let batch = 2000
-    /// While the store cannot be written, this many automatic changes wait in memory.
+    /// The maximum number of automatic changes that wait in memory while the store cannot be written.
     private static let maximumPending = 10_000
     private static let retry = Duration.seconds(2)
 
@@ -91,7 +91,7 @@ package final class SuppressionStore: @unchecked Sendable {
         }
     }
 
-    /// Copies the records that have arrived since the last pass, so that the reads which follow see them.
+    /// Migrates the suppression records that have arrived since the last pass, so that subsequent store reads include them.
     package func includeLateRecords() async {
         await loop.perform { [self] in
             let records = host.borrow { $0.suppressionRecords() }
@@ -127,7 +127,7 @@ package final class SuppressionStore: @unchecked Sendable {
 
     // MARK: For the node
 
-    /// Finds nothing if the store cannot be read: mail does not depend on it. The store logs the failure, and `status` shows it.
+    /// Returns no entries if the store is unreadable, so that mail still flows. The store logs the failure, and `status` shows it.
     func lookUp(_ keys: [String]) async -> StoredSuppressions {
         let remote = isBehind ? await peers.find(keys, while: { isBehind }) : []
         let all = remote + (await localEntries(keys) ?? [])
@@ -140,7 +140,7 @@ package final class SuppressionStore: @unchecked Sendable {
         try? await store.read { [self] file throws(DatabaseError) in try entries(keys, in: file) }.get()
     }
 
-    /// Includes removed and expired entries.
+    /// Returns the entries for these keys as cluster records, including removed and expired entries.
     package func records(_ keys: [String]) async -> Result<[ClusterRecord], DatabaseError> {
         await store.read { [self] file throws(DatabaseError) in try records(keys, in: file) }
     }
@@ -172,7 +172,7 @@ package final class SuppressionStore: @unchecked Sendable {
         }
     }
 
-    /// The changes that accumulate during one write share the next transaction.
+    /// Writes the pending changes in one transaction. Changes that arrive meanwhile go into the next transaction.
     private func writePending() {
         let (changes, host) = (pending, host)
         isWriting = !changes.isEmpty
@@ -238,7 +238,7 @@ package final class SuppressionStore: @unchecked Sendable {
             })
     }
 
-    /// The entries in force that have an expiry and contain the user's name, which includes all entries caused by that user's mail.
+    /// The entries in force that have an expiry and contain the user's name. This includes every entry that the user's mail caused.
     /// The scan runs in batches, so that it does not delay recipient lookups.
     package func expiring(mentioning user: String, at now: WallTime) async -> Result<[ClusterRecord], DatabaseError> {
         var records: [ClusterRecord] = []

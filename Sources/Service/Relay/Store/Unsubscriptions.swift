@@ -37,7 +37,7 @@ package struct Unsubscriptions: Sendable {
         return (found.entries.compactMap(Unsubscriptions.entry), found.next)
     }
 
-    /// The latest entry for each subject that has one, under its plain key even if the address was erased.
+    /// Returns the latest entry of each subject, if any. An erased address's hashed entry is returned under its plain key.
     static func entries(of subjects: [Unsubscription], in file: StoreFile) throws(DatabaseError) -> [StoreEntry] {
         var (entries, hashKeys) = ([StoreEntry](), [String: [String]]())
         let plain = Dictionary(try file.entries(subjects.map(\.key), in: collection).map { ($0.key, $0) }) { $1 }
@@ -57,7 +57,7 @@ package struct Unsubscriptions: Sendable {
         return entries
     }
 
-    /// Returns `done` once a majority has these changes and all earlier ones of this node, even if both lists are empty.
+    /// Returns `done` once a majority has these changes and all earlier changes of this node. Waits even if both lists are empty.
     package func change(adding added: [Entry] = [], removing removed: [Unsubscription] = []) async throws(DatabaseError)
         -> RecordOutcome
     {
@@ -67,7 +67,7 @@ package struct Unsubscriptions: Sendable {
         return try await store.write(entries, within: RelayHandle.timeout).get() ? .done : .unanswered
     }
 
-    /// Removes those entries whose origin is `neverSubscribed`, on this node.
+    /// Removes the subjects' opt-outs whose origin is `neverSubscribed`. Does not wait for replication.
     package func optIn(_ subjects: [Unsubscription]) async throws(DatabaseError) {
         try await writeBackdated(subjects.map { ($0, nil) })
     }

@@ -24,7 +24,7 @@ extension HistoryFollower {
         } while (try? await Task.sleep(for: .seconds(30))) != nil
     }
 
-    /// A file that cannot be read does not keep the others from being imported.
+    /// Continues past a file that cannot be imported, and throws the last error at the end.
     func importFeedbackFiles(deleting: Bool, _ imported: inout Set<String>) async throws(DatabaseError) {
         var failure: DatabaseError?
         let names = try await export { history throws(DatabaseError) in try history.fileNames() }.get()

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// What a file records about its own change log and about those of its peers.
+/// What this node's store file records about its own change log, and about its progress in each peer's log.
 struct LogState: Sendable {
     var head = LogMark()
     /// The last log position written by each session. A session is one opening of the file.
@@ -8,8 +8,8 @@ struct LogState: Sendable {
     /// How far the log of each peer has been applied, by node name.
     var cursors: [String: LogMark] = [:]
 
-    /// How much of this log a peer with this mark has seen. That is less than the mark claims if the file was replaced,
-    /// or restored from an older copy.
+    /// The position in this node's log that a peer with this mark has reached. The result is lower than `mark.position` if the
+    /// store file was replaced, or restored from an older copy.
     func position(of mark: LogMark) -> Int64 { min(mark.position, sessions[mark.session] ?? 0) }
 }
 
@@ -34,9 +34,9 @@ struct Replication: Sendable {
         var acknowledged: Int64 = 0
         var requestedAt: Instant?
         var behindSince: Instant?
-        /// The peer's log heads, as reported to read barriers, that this node has not reached. Keeps only the oldest and newest.
+        /// The oldest and newest log heads that the peer reported for read barriers and that this node has not reached yet.
         var targets: [(barrier: Int64, head: LogMark)] = []
-        /// The latest barrier whose target this node has reached.
+        /// The latest read barrier for which this node has reached the peer's reported head.
         var passed: Int64 = 0
 
         mutating func passBarriers() {
@@ -113,7 +113,7 @@ struct Replication: Sendable {
 
     /// Starts a read barrier, which asks each peer for the head of its log.
     ///
-    /// It sends a `fetch` past the end of the log, with the barrier's number added to the session id, which all releases echo.
+    /// The request is a `fetch` past the end of the log. Its session id, which all releases echo, has the barrier's number added.
     mutating func beginBarrier() -> [Action] {
         barrier += 1
         return peers.sorted { $0.key < $1.key }.map { name, peer in
@@ -122,7 +122,7 @@ struct Replication: Sendable {
         }
     }
 
-    /// Whether this node has all that a majority had when this barrier began, and thus every write acknowledged until then.
+    /// Whether this node has every change that a majority held when the read barrier began, including all acknowledged writes.
     func hasPassed(_ barrier: Int64) -> Bool { isMajority { $0.passed >= barrier } }
 
     private func isMajority(_ agrees: (Peer) -> Bool) -> Bool {

@@ -3,7 +3,7 @@ internal import SQLiteDatabase
 /// Reads the intact entries of a damaged store file. On a single node, that file is the only copy.
 struct Salvage {
     private static let rowsAtOnce: Int64 = 500
-    /// Higher than any real log position; the search past damage stops here.
+    /// An upper bound on real log positions. Skipping over damage stops at this position.
     private static let lastPosition: Int64 = 1 << 48
 
     let path: String

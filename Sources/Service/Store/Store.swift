@@ -83,7 +83,7 @@ package final class Store: @unchecked Sendable {
     /// The last published status. Reading it never waits for the store's thread.
     package var status: Status { published.withLock { $0 } }
 
-    /// The earliest time of any entry that was stored since the last call.
+    /// Returns the earliest timestamp among the entries that were stored since the last call; nil if none were.
     package func takeOldestChange() -> WallTime? { oldestChange.withLock { $0.take() } }
 
     package func stop() {
@@ -120,7 +120,7 @@ package final class Store: @unchecked Sendable {
         }.get()
     }
 
-    /// Empties the write-ahead log, which still holds replaced values. It waits for running snapshots, which block truncation.
+    /// Empties the write-ahead log, which still holds replaced values. Waits for running snapshots first, as they block truncation.
     package func truncateLog() async throws(DatabaseError) {
         try await snapshotThread.run { [self] () -> Result<Void, DatabaseError> in
             let results = Mailbox<Result<Void, DatabaseError>>()
@@ -141,8 +141,8 @@ package final class Store: @unchecked Sendable {
         try await read { file throws(DatabaseError) in try file.database.execute("VACUUM;") }.get()
     }
 
-    /// Writes the entries that `decide` returns, all or none; nothing changes between its reads and the write. An empty
-    /// value removes a key. `done` is called once they are on this node's disk.
+    /// Runs `decide` and atomically writes the entries that it returns; no other change can intervene. An empty value removes a
+    /// key. `done` is called once the entries are on this node's disk.
     package func update<Value: Sendable>(
         _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value),
         done: @escaping @Sendable (Result<Value, DatabaseError>) -> Void
@@ -203,7 +203,7 @@ package final class Store: @unchecked Sendable {
         }
     }
 
-    /// Adds entries that were written elsewhere. They keep their times and replace only older ones, so a repetition is harmless.
+    /// Adds entries that were written elsewhere. They keep their timestamps and replace only older ones, so merging is idempotent.
     package func merge(
         _ entries: @escaping @Sendable () -> [StoreEntry], done: @escaping @Sendable (DatabaseError?) -> Void
     ) {

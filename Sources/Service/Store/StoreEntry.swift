@@ -13,7 +13,7 @@ package struct StoreEntry: Hashable, Sendable {
     /// Empty in a removal marker.
     package var value: [UInt8]
     package var expiry: WallTime?
-    /// When the entry was written. It is always later than the entry that it replaced on its writer's node.
+    /// When the entry was written. The writing node ensures that this is later than the time of the entry being replaced.
     package var time: WallTime
 
     package init(

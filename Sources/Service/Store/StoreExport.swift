@@ -3,7 +3,7 @@ package import SQLiteDatabase
 
 /// A page of the change log, for a backup. Merging all pages, in any order, restores the store as of the last page's export.
 package struct StoreExport: Sendable {
-    /// Where a page starts. Like a peer's cursor, it stays valid if the file is replaced.
+    /// Where a page starts. Like a peer's replication cursor, it stays usable if the store file is replaced.
     package struct Cursor: Hashable, Sendable {
         package var session: Int64
         package var position: Int64
@@ -69,7 +69,7 @@ extension StoreFile {
         log.cursors.mapValues { .init(session: $0.session, position: $0.position) }
     }
 
-    /// Nil if the cursor is from another file.
+    /// The cursor's position in this file's log; nil if the cursor comes from another store file.
     package func position(of cursor: StoreExport.Cursor) -> Int64? {
         log.sessions[cursor.session].map { min($0, cursor.position) }
     }

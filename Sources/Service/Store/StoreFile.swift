@@ -147,7 +147,7 @@ package final class StoreFile {
         return keys
     }
 
-    /// The number of visible entries of each collection: the number at its last change, corrected for what expired since.
+    /// The number of visible entries in each collection: the count stored at its last change, minus the entries that expired since.
     package func counts(at now: WallTime) throws(DatabaseError) -> [String: Int] {
         var counts: [String: Int] = [:]
         try database.run(
@@ -163,7 +163,7 @@ package final class StoreFile {
 
     /// Adds the changes after a position to the page, until it has about `bytes` bytes.
     func fill(_ page: inout StorePage, after: Int64, bytes: Int) throws(DatabaseError) {
-        // Every row is charged an overhead, so that the scan stays short even if the requester already has all rows.
+        // Count a fixed overhead for every row, so that the scan stays short even if the requester already has all rows.
         let (overhead, requester) = (64, page.requester)
         var (room, last) = (bytes, after)
         try database.run(
@@ -226,7 +226,7 @@ package final class StoreFile {
                     (entry.isVisible(at: now) ? 1 : 0) - (old?.isVisible(at: now) == true ? 1 : 0)
                 changed.append(entry)
             }
-            // Most pages only repeat entries that came from another peer. Their cursors are not worth a sync.
+            // Most pages only repeat entries that came from another peer. Skip the sync, and advance the cursor only in memory.
             guard !changed.isEmpty else { return }
             try writeCursors(new.cursors)
             new.sessions[session] = new.head.position

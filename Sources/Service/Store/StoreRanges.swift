@@ -30,8 +30,8 @@ extension StoreFile {
         return UInt64(clamping: size)
     }
 
-    /// Deletes up to `limit` entries from this node's file, earliest expiry first, without removal markers. Returns
-    /// their number.
+    /// Deletes up to `limit` entries from this node's file, earliest expiry first, and leaves no removal markers. Returns the
+    /// number of deleted entries.
     package func discard(in collection: String, expiringBefore end: WallTime, limit: Int) throws(DatabaseError) -> Int {
         try database.run(
             """
@@ -41,7 +41,7 @@ extension StoreFile {
         return database.changes
     }
 
-    /// Deletes the removal markers that precede, in the log, the first entry written at or after `time`. Returns their number.
+    /// Deletes the removal markers that come before the first log entry written at or after `time`. Returns how many it deleted.
     package func discardMarkers(before time: WallTime, limit: Int) throws(DatabaseError) -> Int {
         try database.run(
             """
@@ -52,7 +52,7 @@ extension StoreFile {
         return database.changes
     }
 
-    /// Deletes entries from this node's file, without removal markers, unless they have changed since they were read.
+    /// Deletes those entries that are unchanged since they were read from this node's file, and leaves no removal markers.
     package func discard(_ entries: [StoreEntry], at now: WallTime) throws(DatabaseError) {
         try database.transaction { () throws(DatabaseError) in
             for entry in entries where try self.entry(entry.key, in: entry.collection) == entry {

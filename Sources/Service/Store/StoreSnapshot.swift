@@ -11,7 +11,7 @@ package struct StoreSnapshot {
     package func forEach(in collection: String, _ visit: (_ key: String, _ value: [UInt8]) -> Void)
         throws(DatabaseError)
     {
-        // Reading the whole table in order is about eight times as fast per row as following the index.
+        // A full table scan is about eight times as fast per row as an index scan, so use it for a large collection.
         var isLarge = false
         try database.run(
             "SELECT count * 8 > (SELECT sum(count) FROM counts) FROM counts WHERE collection = ?", [.text(collection)]

@@ -5,11 +5,11 @@ internal import Primitives
 package import SQLiteDatabase
 internal import Store
 
-/// A user's events in the order of their batches' times: for searches, and for feeds before cluster version 3.
+/// Lists a user's events in the order of their batches' timestamps. Used for searches, and for feeds before cluster version 3.
 extension EventLog {
-    /// A batch is listed only after this time, so that it has reached every node before any reader's cursor passes it.
+    /// A batch is listed only once it is this old, so that it has reached every node before any reader's cursor passes it.
     private static let settling = Duration.seconds(2)
-    /// The longest delay between an event and its storage, unless its journal had no owner.
+    /// The longest expected delay between an event and its storage. It can be exceeded while the event's journal has no owner.
     static let longestDelay = Duration.hours(1)
 
     package func pageByTime(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {

@@ -13,7 +13,7 @@ internal import Store
 /// Applying an event twice changes nothing, and the order of events does not matter.
 // Sendable: `database` is confined to `thread`.
 package final class EventIndex: @unchecked Sendable {
-    /// Older releases have other tables, so after an upgrade or a downgrade the log is read again.
+    /// Older releases use different tables, so the index is rebuilt from the log after an upgrade or a downgrade.
     private static let schema = """
         PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = ON;
         CREATE TABLE IF NOT EXISTS progress (key INTEGER PRIMARY KEY, session INTEGER NOT NULL, position INTEGER NOT NULL);
@@ -106,7 +106,7 @@ package final class EventIndex: @unchecked Sendable {
         try database.run("INSERT OR IGNORE INTO unforwarded VALUES (?)", [.text(batch)])
     }
 
-    /// The batches whose notes the history lacks. The newest come first, so that they need not wait after a rebuild.
+    /// The batches whose notes the history lacks, newest first, so that recent notes are not delayed after an index rebuild.
     func unforwarded(limit: Int) async throws(DatabaseError) -> [String] {
         guard try await catchUp() else { return [] }
         return try await use { database throws(DatabaseError) -> [String] in
@@ -140,7 +140,7 @@ package final class EventIndex: @unchecked Sendable {
         }
     }
 
-    /// Deletes some rows about mail that was accepted before the log's beginning. Returns whether there are more.
+    /// Deletes a limited number of rows for mail accepted before `time`, the start of the log. Returns whether more may remain.
     func discard(before time: WallTime) async throws(DatabaseError) -> Bool {
         guard access(path, F_OK) == 0 else { return false }
         // Allow an hour's margin, because a message's first batch is stored a little after its acceptance.

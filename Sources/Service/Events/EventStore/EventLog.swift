@@ -12,7 +12,7 @@ internal import Synchronization
 package final class EventLog: Sendable {
     static let batches = "batches"
     static let cursors = "cursors"
-    /// The store indexes entries by expiry. To sort them by time, each gets its time plus this offset (100 years) as its expiry.
+    /// The store has an index on expiry but not on time. So each entry's expiry is set to its time plus this offset (100 years).
     static let never = Duration.days(36_500)
     /// The maximum number of events that are buffered in memory while the store cannot be written.
     private static let maximumBuffered = 10_000

@@ -60,7 +60,7 @@ extension MailEvent {
         return [(subject, note)]
     }
 
-    /// The URL without its login and fragment. Its host ends at `/` or `?`, so that the origin can be shown without the secrets.
+    /// The URL without user info and fragment. Only `/` or `?` can follow its host, so the origin can be shown without any secrets.
     private static func recordedLink(_ url: String) -> String {
         guard let (scheme, rest) = url.split(atFirst: ":") else { return url }
         // Browsers read a backslash like a slash (URL Standard §4.4).

@@ -59,7 +59,7 @@ extension EventLog {
 }
 
 extension MailEvent {
-    /// Whether the recipient was erased. Such an event is not delivered.
+    /// Whether the recipient was erased. Webhooks and feeds omit such events.
     var isErased: Bool { Erasures.isMarked(recipient.utf8) }
 
     func redacted(_ erasures: Erasures) -> MailEvent {

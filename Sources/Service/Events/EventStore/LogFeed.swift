@@ -4,7 +4,7 @@ internal import Primitives
 package import SQLiteDatabase
 internal import Store
 
-/// The next batches of one user in one node's log.
+/// A run of one user's event batches, read from one node's log.
 package struct FeedSlice: Codable, Sendable {
     struct Batch: Codable, Sendable {
         var position: Int64
@@ -60,14 +60,14 @@ package struct LogFeed: Sendable {
         return page
     }
 
-    /// The first key to read if the cursor has no usable position. If all logs that it names are gone, an hour is repeated.
+    /// The first key to read if the cursor has no usable position. If all of the cursor's logs are gone, goes back an hour.
     private func resumption(of cursor: FeedCursor) -> String {
         let key = keys.prefix + cursor.batch
         return cursor.positions.isEmpty
             ? key : keys.key(at: BatchKey.time(of: key) + (Duration.zero - EventLog.longestDelay))
     }
 
-    /// Returns the position of the first batch that does not fit into the page completely.
+    /// Adds the batches' events to the page. Returns the position of the first batch that does not fit completely, if any.
     private func add(_ batches: [FeedSlice.Batch], _ query: FeedQuery, to page: inout FeedPage)
         async throws(DatabaseError) -> Int64?
     {
@@ -84,7 +84,7 @@ package struct LogFeed: Sendable {
         return nil
     }
 
-    /// Nil if the position is not in this node's log, because its disk was replaced.
+    /// Reads the user's next batches. Returns nil if the position is not in this node's log, as after a disk replacement.
     package func slice(after position: FeedPosition?, from first: String? = nil) async throws(DatabaseError)
         -> FeedSlice?
     {

@@ -10,7 +10,7 @@ package struct WebhookClient: Sendable {
         case delivered
         /// The endpoint works, but did not accept these events.
         case refused(String)
-        /// The endpoint may be unable to accept any events at present.
+        /// The endpoint seems to be down or overloaded, so other events would probably fail too.
         case unavailable(String, retryAfter: Duration)
     }
 
@@ -60,7 +60,7 @@ struct WebhookRound: Sendable {
     private static let concurrency = 8
     /// The maximum size of a request body in bytes, modelled on SendGrid.
     private static let maximumBody = 700_000
-    /// A round starts no more requests after this time, which limits how much another node resends after a crash.
+    /// A round starts no new requests after this long, which limits how many events another node resends after a crash.
     private static let duration = Duration.seconds(2)
 
     private let webhook: Webhook

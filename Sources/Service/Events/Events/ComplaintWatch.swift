@@ -23,13 +23,13 @@ package final class ComplaintWatch: Sendable {
 
     package var problems: [Problem] { found.withLock { $0 } }
 
-    /// Returns when its task is cancelled.
+    /// Reviews the complaint rates periodically until the task is cancelled.
     package func run() async {
         var pause = ComplaintWatch.interval
         while !Task.isCancelled {
             await sleeper.sleep(seconds: pause)
             let start = Clock.instant()
-            // Reports fail only if the history is off or unreadable, which `status` shows by itself.
+            // A report fails only if the history is off or unreadable, which `status` already shows.
             let problems = (try? await review()) ?? []
             found.withLock { $0 = problems }
             pause = min(max(ComplaintWatch.interval, 100 * (Clock.instant() - start).inSeconds), 600)

@@ -95,7 +95,7 @@ private final class TrackingService: HTTPService {
         if known.withLock({ $0 == nil }), let events = await services.state.eventServices() {
             known.withLock { $0 = events }
         }
-        // A new disk has no keys until the other nodes have sent them.
+        // A node with a new disk has no tracking keys until it has replicated them from the other nodes.
         guard let events = known.withLock({ $0 }), let keys = events.trackingKeys.keys, !keys.isEmpty else {
             return .text("Please try again in a minute.\n", status: 503)
         }
@@ -145,7 +145,7 @@ private final class TrackingService: HTTPService {
             guard outcome == .done, isUndo else {
                 return await page(outcome == .done ? .unsubscribed : .unavailable, token, request)
             }
-            // The list's mail resumes only if the recipient has left neither that list nor all lists.
+            // The list's mail resumes only if the recipient is unsubscribed neither from that list nor from all lists.
             token.detail = isForAll ? link.detail : MailingList.all
             let other = Unsubscription(user: token.user, list: token.detail, address: token.recipient)
             guard let remaining = try await events.unsubscriptions.find([other])[other] else {

@@ -47,7 +47,7 @@ package struct UnsubscribesChange: Codable, Hashable, Sendable {
     }
 
     package var changed = 0
-    /// Entries that were already as requested.
+    /// The number of entries that were already in the requested state.
     package var unchanged = 0
     package var refused: [Refused] = []
 }

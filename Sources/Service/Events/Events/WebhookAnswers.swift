@@ -33,7 +33,7 @@ package struct WebhookSettings: Codable, Hashable, Sendable {
     /// Updates an existing webhook, which keeps its backlog and the settings that the request omits.
     package var replace: Bool?
     package var newSecret: Bool?
-    /// The application's existing secret.
+    /// A signing secret that the application already has, to use instead of a generated one.
     package var secret: String?
     package var by: String?
 

@@ -8,7 +8,7 @@ internal import Platform
 internal import Primitives
 internal import SQLiteDatabase
 
-/// Webhooks. Every node has all of them with their backlogs, so no other node is asked.
+/// Manages webhooks. Every node has all webhooks and their backlogs, so requests are answered without asking peers.
 package struct WebhookService: Service {
     package let services: NodeServices
     package let caller: Caller

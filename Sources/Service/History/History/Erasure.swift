@@ -10,8 +10,8 @@ extension HistoryService {
     /// Erases an address on this node and, unless `reach` is `.local`, on all other nodes.
     ///
     /// - Parameters:
-    ///   - time, key: From the node that forwards the erasure. All nodes must record the same entry, or each would take the
-    ///     others' entries for new ones.
+    ///   - time, key: Set by the node that forwards the erasure. All nodes must record the same entry, or each node would treat
+    ///     the others' entries as new erasures.
     ///   - eraseContacts: Removes the address from this node's lists.
     package func erase(
         _ asked: EraseRequest, at time: WallTime?, key: String?, for caller: Caller,
@@ -23,7 +23,7 @@ extension HistoryService {
         let forwarded = HTTPRequest(
             method: "POST", path: "/api/v1/mail/erase", query: [("at", time.rfc3339), ("key", key)],
             body: HTTPResponse.json(asked).body)
-        // In parallel, since each node may take seconds to rewrite its files.
+        // Erase on the peers concurrently, since each node may take seconds to rewrite its files.
         async let responses =
             reach == .local ? PeerAnswers() : services.askPeers(forwarded, timeout: PeerTimeout.command)
         var answer = try await eraseHere(address, at: time, key: key, eraseContacts)
@@ -56,7 +56,7 @@ extension HistoryService {
         }
     }
 
-    /// Erases what queries can return. `ErasureSweeper` clears the other files afterwards.
+    /// Erases the address from all data that queries can return. `ErasureSweeper` clears the other files afterwards.
     private func eraseHere(
         _ address: String, at time: WallTime, key: String, _ eraseContacts: (String) async throws(ServiceError) -> Void
     ) async throws(ServiceError) -> EraseAnswer {
@@ -66,7 +66,7 @@ extension HistoryService {
         answer.removed = try await services.relay.mail?.erase(address, at: time, key: key).intoHistory() ?? 0
         if let entry = services.relay.mail?.erasures.entry(for: address, at: time, key: key) {
             answer.id = entry.id
-            // The store logs a failure, and `ErasureExchange` writes the entry later.
+            // Errors can be ignored: the store logs them, and `ErasureExchange` writes the entry later.
             try? await services.relay.store()?.merge([entry.stored])
         }
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.

@@ -12,7 +12,7 @@ final class ErasureExchange: Sendable {
     /// The store's erasure count and the digest of the local erasures at the last synchronization.
     private let lastEqual = Mutex("")
 
-    /// Call this before copying history, because a peer may still have rows that another has erased.
+    /// Call this before copying history, because one peer may still have rows that another peer has erased.
     func run(_ services: NodeServices, with members: [Membership.Member]) async throws(ServiceError) {
         guard members.contains(where: \.isReachable) else { return }
         guard await services.relay.isActive(version: 3), let store = await services.relay.store() else {
@@ -31,7 +31,7 @@ final class ErasureExchange: Sendable {
 }
 
 extension Erasures.Entry {
-    /// Each erasure has a key of its own, so the collection's count shows whether there are new ones.
+    /// The erasure as a store entry. Each erasure has its own key, so the collection's count changes with every new erasure.
     var stored: StoreEntry {
         StoreEntry(
             collection: ErasureExchange.collection, key: id, value: Array(key.utf8), time: WallTime(milliseconds: time))

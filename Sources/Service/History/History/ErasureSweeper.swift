@@ -10,11 +10,11 @@ internal import Synchronization
 
 /// Applies erasures to this node's files other than the history databases (`architecture.md`, 'Erasure').
 ///
-/// It needs only the hashes, so it works the same for a command, for an erasure that the node missed, and after a crash.
+/// The sweep needs only address hashes, so the same code handles a command, an erasure that the node missed, and crash recovery.
 package final class ErasureSweeper: Sendable {
     private static let poll = 0.25
     private static let pauseAfterFailure = 30.0
-    /// After waiting this long for the journals, a sweep starts over if newer erasures have arrived, so as not to delay them.
+    /// How long a sweep waits for the journals before it restarts to include newer erasures, which would otherwise be delayed.
     private static let patience = Duration.seconds(5)
     /// Backoff limits for repeating compaction requests, which can be lost or reach a node that no longer owns the journal.
     private static let requestPauses = Duration.seconds(2)...Duration.seconds(60)
@@ -30,7 +30,7 @@ package final class ErasureSweeper: Sendable {
     /// The sweep's current step, as text for the operator.
     var currentActivity: String { activity.withLock { $0 } }
 
-    /// Returns when its task is cancelled.
+    /// Sweeps until the task is cancelled.
     package func run() async {
         guard let history = relay.mail else { return }
         var nextStoreSweep = Clock.instant() + .hours(1)
@@ -39,7 +39,7 @@ package final class ErasureSweeper: Sendable {
             do throws(DatabaseError) {
                 try await sweep(history)
                 try await services.idempotencyLog.applyToArrivals(history.erasures)
-                // A restored backup, or a node that was away, can bring the unsubscribes of an erased address back.
+                // A restored backup, or a node that was offline, can reintroduce the unsubscribes of an erased address.
                 if Clock.instant() >= nextStoreSweep, try await sweepStore(history.erasures, { false }) {
                     nextStoreSweep = Clock.instant() + .days(1)
                 }

@@ -62,7 +62,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         private mutating func addNotes(of row: MailRow) {
             func list(_ texts: [String]) -> [String]? { texts.isEmpty ? nil : texts }
             if let bounce = row.lateBounce {
-                // Date the bounce after the `250`, because the latest row wins when the nodes' results are merged.
+                // Date the bounce later than the `250`, because the latest row wins when the nodes' results are merged.
                 let time = max(bounce.time, row.changed + .milliseconds(1))
                 (state, changed, delaySeconds) = (
                     MailRow.State.bounced.name, time.rfc3339, (time - row.accepted).inSeconds
@@ -77,7 +77,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
             (opens, clicks, unsubscribed) = (row.opens, row.notes(.clicked).count, subscription?.kind == .unsubscribed)
         }
 
-        /// Orders the nodes' copies of a row. Of two with the same state, the one with more notes is newer.
+        /// The sort key that picks the newest of the nodes' copies of a row. If time and tries are equal, more notes win.
         var recency: (String, UInt32, Int) {
             let facts = [confirmed != nil, tags != nil, unsubscribed != nil].count(where: \.self)
             return (changed, tries, facts &+ (opens ?? 0) &+ (clicks ?? 0))
@@ -87,7 +87,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
     package var mail: [Mail]
     /// The first day in any node's history.
     package var since: String?
-    /// Set if the search ran out of time; older mail was not searched.
+    /// Set if the search timed out. Mail that is older than this time was not searched.
     package var endedAt: String?
     package var silent: [String]
     /// Dates that may be incomplete, because a node's file is damaged and not replaced yet.
@@ -105,7 +105,7 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
     package var bytes: UInt64
     /// As in `FindAnswer`.
     package var damaged: [String]?
-    /// Between nodes: how far each journal was read.
+    /// Only in responses to peers: how far this node has read each journal.
     var positions: [String: MailHistory.Position]?
 
     /// Whether the node runs an older release, whose history has no notes. Valid only if `positions` was requested.
@@ -126,12 +126,12 @@ package struct EraseRequest: Codable, Hashable, Sendable {
 }
 
 package struct EraseAnswer: Codable, Hashable, Sendable {
-    /// The number of rows that were removed, on the node that had the most.
+    /// The highest number of rows that any one node removed.
     package var removed: Int
     /// Describes the places that may still contain the address.
     package var remains: [String]
     package var silent: [String]
-    /// Only between nodes. True if the node also rewrites its files; nil from a release that only deletes rows.
+    /// Only in responses to peers. True if the node also rewrites its files; nil from a release that only deletes rows.
     package var rewritesFiles: Bool?
     /// The id for `GET /api/v1/mail/erasures/ID`. Older releases omit it.
     package var id: String?

@@ -4,7 +4,7 @@ package import NodeServices
 internal import Primitives
 internal import SQLiteDatabase
 
-/// The responses to a peer's `HistoryRound` and `ErasureSweeper`.
+/// Serves the requests that a peer's `HistoryRound` and `ErasureSweeper` send.
 extension NodeServices {
     private static let rowsPerPage = 1000
     private static let erasuresPerPage = 5000

@@ -7,12 +7,12 @@ internal import Primitives
 package import Relay
 internal import Synchronization
 
-/// How far a node is with copying the history that it should hold.
+/// A node's progress in copying the history that it should hold.
 package struct HistoryProgress: Codable, Hashable, Sendable {
     package enum State: String, Codable, Sendable { case comparing, copying, complete }
 
     package var state = State.comparing
-    /// Days of which copies are still missing.
+    /// The number of days that still have segments to copy.
     package var daysLeft = 0
     /// The rows (one per recipient) copied since the history was last complete.
     package var copiedRows = 0
@@ -28,15 +28,15 @@ package final class HistoryReplicator: Sendable {
     /// The pause between rounds doubles up to the upper bound, and returns to the lower bound when something changes.
     private static let pauses = Duration.seconds(1)...Duration.seconds(30)
 
-    /// What a round's result depends on, apart from the files.
+    /// The inputs of a round other than the history files. A change makes the last round's result stale.
     private struct Situation: Equatable {
         var members: [String]
         var quarantines: Int
         var restores: Int
     }
 
-    /// The days that had enough copies, which need no comparison while their state stays the same. They are kept separately
-    /// for rounds with and without all nodes, so that a peer's restart does not discard them.
+    /// The days that had enough copies, and need no comparison until their state changes. The key is whether all nodes took part in
+    /// the round, so that a peer's restart does not discard the results.
     private typealias Settled = [Bool: [Int: HistoryRound.DayState]]
 
     private struct State {
@@ -80,7 +80,7 @@ package final class HistoryReplicator: Sendable {
             quarantines: history.condition.quarantines, restores: restores.load(ordering: .relaxed))
     }
 
-    /// Returns when its task is cancelled.
+    /// Runs rounds until the task is cancelled.
     package func run() async {
         var settled = Settled()
         var pause = HistoryReplicator.pauses.lowerBound
@@ -102,7 +102,7 @@ package final class HistoryReplicator: Sendable {
     /// Starts the next round now.
     func wake() { sleeper.wake() }
 
-    /// A node without a history still has trace files to erase from.
+    /// Fetches erasures while the history is off, because they also apply to trace files.
     private func fetchErasures() async {
         let members = await services.otherNodes()
         do throws(ServiceError) {

@@ -120,7 +120,7 @@ struct HistoryRound: Sendable {
         }
     }
 
-    /// Marks damaged files as replaced if all nodes took part and a peer has the file's day. Call it when nothing is left to copy.
+    /// Marks each damaged file as replaced if all nodes took part and a peer has the file's day. Call it when copying is done.
     func releaseQuarantine() async throws(ServiceError) {
         guard copies > 1, isEveryoneHere else { return }
         for file in condition.quarantined {

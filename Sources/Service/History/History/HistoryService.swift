@@ -79,8 +79,8 @@ package struct HistoryService: Sendable {
         return answer
     }
 
-    /// Fetches the newest state of unfinished rows. A node that was down when a message finished still reports it as
-    /// unfinished, and the others' newer rows may not match the query.
+    /// Fetches the newest state of unfinished rows. A node that was down when a message finished still reports it as unfinished,
+    /// and the other nodes' newer rows may be missing from `answer` because they no longer match the query.
     private func update(_ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower)
         async throws(ServiceError)
     {
@@ -107,7 +107,7 @@ package struct HistoryService: Sendable {
 
     private static let rowsAtOnce = 1000
 
-    /// The one message in the history whose id has this prefix; nil if there is none.
+    /// The id of the message in the history that has this prefix; nil if none has. Throws if several match.
     package func finishedMessage(_ prefix: String) async throws(ServiceError) -> ULID? {
         guard services.history != nil else { return nil }
         let ids = Set(try await mail(id: prefix, limit: 100).mail.map(\.id))

@@ -27,7 +27,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         /// Nil unless some of the mail was tracked.
         package var engagement: Engagement?
         package var rates: Rates?
-        /// Only between nodes: the histogram of delivery delays, as alternating bucket indexes and counts.
+        /// Only in responses to peers: the histogram of delivery delays, as alternating bucket indexes and counts.
         var delays: [UInt64]?
         var noted: NoteCounts?
 

@@ -4,9 +4,9 @@ package import NodeServices
 package import Primitives
 internal import Relay
 
-/// Reports. Several nodes hold each segment of the totals, and exactly one of them counts it: the one with the most complete copy.
+/// Reports. Several nodes hold each segment of the totals, but only the node with the most complete copy counts the segment.
 extension HistoryService {
-    /// The totals for a query from a user.
+    /// Validates a client's query, and returns its totals.
     ///
     /// - Parameter compares: Adds the figures of the preceding period.
     package func report(_ query: ReportQuery, compares: Bool) async throws(ServiceError) -> ReportAnswer {
@@ -32,7 +32,7 @@ extension HistoryService {
         var extents = await services.askPeers(question, timeout: PeerTimeout.command)
         let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
         let known = [try await extentHere(since: earliest, until: query.until)] + others
-        // Leave out older nodes that cannot count by tag (no notes) or by minute (no `events`). Other replicas count instead.
+        // Omit older nodes that cannot count by tag (no notes) or by minute (no `events`). Other replicas count their segments.
         let counting = known.filter {
             query.usesTags
                 ? !$0.lacksNotes : query.by != .minute || ($0.positions ?? [:]).values.allSatisfy { $0.events != nil }
@@ -58,7 +58,7 @@ extension HistoryService {
         return answer
     }
 
-    /// By default, a segment's first replica among `query.nodes` counts it. Returns the exceptions, with the node that counts each.
+    /// Assigns a counting node to each segment for which the default, its first replica in `query.nodes`, is unsuitable.
     private static func counters(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
         var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
         for answer in answers {
@@ -85,7 +85,7 @@ extension HistoryService {
         }
     }
 
-    /// Adds up what the nodes count.
+    /// Queries all nodes, and adds up their totals.
     ///
     /// - Parameter current: The nodes that can count tags and links.
     private func ask(_ query: ReportQuery, _ current: Set<String>) async throws(ServiceError) -> ReportAnswer {
@@ -98,12 +98,12 @@ extension HistoryService {
         return answer
     }
 
-    /// Returns the nodes that did not respond.
+    /// Adds every node's totals for the query to `sums`. Returns the nodes that did not respond.
     private func add(
         _ query: ReportQuery, _ current: Set<String>, to sums: inout ReportSums
     ) async throws(ServiceError) -> [String] {
         var question = HTTPRequest(method: "GET", path: "/api/v1/report")
-        // Older nodes do not know months, so peers are asked for days.
+        // Older nodes cannot group by month, so ask peers to group by day.
         let isByMonth = query.by == .month
         question.query = [
             (name: "by", value: isByMonth ? "day" : query.by.rawValue), (name: "since", value: query.since.rfc3339),
@@ -196,15 +196,15 @@ extension ReportAnswer {
         silent = []
     }
 
-    /// Acceptances are counted under the empty key, because they have no upstream or cause yet. This moves them to the group
-    /// that has their result, so that each row adds up.
+    /// Accepted recipients are counted under the empty key, because they have no upstream or cause yet. This function moves those
+    /// counts to the groups that have the recipients' results, so that each row adds up.
     private static func balanced(_ counted: [String: Sums], _ query: ReportQuery) -> [String: Sums] {
         var groups = counted
         for (key, sums) in counted where sums.accepted < sums.finished {
             groups[key]?.accepted = sums.finished
             if query.by == .upstream { groups[""]?.accepted -= sums.finished - sums.accepted }
         }
-        // Mail without a rejection or deferral has no place in a report by cause.
+        // A report by cause omits mail that was neither rejected nor deferred.
         if query.by == .cause || query.by == .upstream && groups[""]?.accepted ?? 0 <= 0 { groups[""] = nil }
         if query.fillsGaps { for key in query.intervalKeys where groups[key] == nil { groups[key] = Sums() } }
         return groups

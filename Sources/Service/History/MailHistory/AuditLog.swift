@@ -36,7 +36,7 @@ package struct AuditEntry: Codable, Hashable, Sendable {
     }
 }
 
-/// Messages that a queue action affected and that its entry does not name. Large actions have several lists.
+/// A list of the messages that a queue action affected, if its `AuditEntry` does not name them. A large action has several lists.
 package struct AuditedMessages: Codable, Hashable, Sendable {
     /// Keeps a list below the limit of 256 KiB for a request between nodes.
     private static let maximumCount = 4000
@@ -49,7 +49,7 @@ package struct AuditedMessages: Codable, Hashable, Sendable {
     /// Identifies the list, and sorts by the time of its action.
     package var key: String { entry + (ids.first ?? "") }
 
-    /// A valid list fits into a request between nodes.
+    /// Whether the list is well formed, and small enough for a request between nodes.
     package var isValid: Bool {
         ids.count <= Self.maximumCount && ULID(text: entry) != nil && ids.allSatisfy { $0.utf8.count <= 60 }
     }
@@ -74,7 +74,7 @@ package struct AuditLog: Sendable {
         package var limit = 100
         package init() {}
 
-        /// The text as the beginning of a stored message id. It may be given in lower case or as a UUID.
+        /// `text` normalized to a prefix of a stored message id, or nil if it cannot be one. It may be in lower case or a UUID.
         var idPrefix: String? {
             guard let text, text.utf8.count >= AuditLog.shortestID else { return nil }
             return ULID.range(prefix: text).map { String($0.lowerBound.description.prefix(text.utf8.count)) }
@@ -97,7 +97,7 @@ package struct AuditLog: Sendable {
         ULID(high: UInt64(max(0, time.milliseconds)) << 16, low: 0).description
     }
 
-    /// Skips what is stored already.
+    /// Stores the entries and message lists, skipping those that are stored already.
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages]) async throws(DatabaseError) {
         try await store.merge(entries.compactMap(\.stored) + lists.compactMap(\.stored))
     }

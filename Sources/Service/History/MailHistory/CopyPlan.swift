@@ -24,8 +24,8 @@ package struct CopyPlan: Hashable, Sendable {
     /// The highest note count of each segment whose copies have different note counts, by journal id.
     package private(set) var notes: [String: Int] = [:]
 
-    /// - Parameter earlierNotes: `notes` of the previous plan. The event log delivers notes to every node with some delay, so a
-    /// copy counts as incomplete only if it has fewer notes than the previous plan saw.
+    /// - Parameter earlierNotes: `notes` of the previous plan. The event log delivers notes to each node with some delay, so
+    ///   missing notes make a copy incomplete only if it has fewer than the previous plan saw.
     package init(day: Int, me: String, inventories: [Inventory], copies: Int, earlierNotes: [String: Int] = [:]) {
         // Rank the nodes by a hash of the day, which spreads the days over the nodes.
         let order = inventories.map { (rank: SHA256.hash(Array("\(day) \($0.node)".utf8)), inventory: $0) }
@@ -54,7 +54,7 @@ package struct CopyPlan: Hashable, Sendable {
     }
 
     /// How many of the responding nodes should hold each segment. Each `unknown` node (down, or too old to report its segments) is
-    /// assumed to hold one copy, so that a restart does not make the others copy its whole share.
+    /// assumed to hold one copy, so that restarting a node does not make the others copy all of its segments.
     package static func copies(replicas: Int, responding: Int, unknown: Int) -> Int {
         min(replicas, responding, max(2, replicas - unknown))
     }

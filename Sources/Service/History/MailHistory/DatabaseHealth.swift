@@ -8,7 +8,7 @@ package final class DatabaseHealth: Sendable {
 
     package var failure: DatabaseError? { last.withLock { $0 } }
 
-    /// Runs an operation and records its result. Damage stays recorded, because operations on intact pages still succeed.
+    /// Runs an operation and records its result. A damage error is never cleared here, since reads of intact pages still succeed.
     package func observe<Value>(_ work: () throws(DatabaseError) -> Value) -> Result<Value, DatabaseError> {
         let result = Result(catching: work)
         last.withLock { last in

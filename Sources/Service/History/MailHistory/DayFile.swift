@@ -108,8 +108,8 @@ final class DayFile {
             PRIMARY KEY (journal, hour, provider, upstream, user)) WITHOUT ROWID;
         """
 
-    /// `complaints` and `mail.is_complaint` are about complaints that this node received. `complaint_copies` and
-    /// `complaint_marks` hold those of other nodes, separately, because older releases would count them again.
+    /// `complaints` and `mail.is_complaint` record the complaints that this node received. Other nodes' complaints are kept apart,
+    /// in `complaint_copies` and `complaint_marks`, because older releases would count them twice.
     private static let schema =
         sumsSchema + """
             CREATE TABLE IF NOT EXISTS names (key INTEGER PRIMARY KEY, text TEXT NOT NULL UNIQUE);
@@ -207,7 +207,7 @@ final class DayFile {
         if let entry, body(&entry.row) { noteChange(of: entry) }
     }
 
-    /// Stores a row from another node, unless this file has a later state of it. Only the totals of notes change.
+    /// Stores a row from another node, unless this file has a later state of the row. Updates only the totals derived from notes.
     ///
     /// - Parameter complaint: The segment with a complaint about the row.
     func merge(_ copy: MailRow, journal: JournalID, complaint: JournalID?) throws(DatabaseError) {
@@ -278,7 +278,7 @@ final class DayFile {
 
     /// Runs `work`, which calls `merge` with another node's rows, and commits the result.
     func copy(_ work: () throws(DatabaseError) -> Void) throws(DatabaseError) {
-        // A trimmed file may have counted these rows before it dropped them. It gets the other node's totals instead.
+        // A trimmed file may already have counted these rows before dropping them, so it takes the other node's totals instead.
         notes.updatesTotals = try !database.flags().contains(.trimmed)
         defer { notes.updatesTotals = true }
         try work()

@@ -13,18 +13,18 @@ struct DayReport {
     private let file: HistoryFile
     private let query: ReportQuery
     private let hasNotes: Bool
-    /// The origin node of each counted segment of mail and of complaints, by journal key.
+    /// The origin node of each segment that this node counts, by journal key. `own` is for mail, `ownComplaints` for complaints.
     private var own: [Int64: String] = [:]
     private var ownComplaints: [Int64: String]
 
-    /// - Parameter me: This node. It counts the segments that `query.counters` assigns to it, and the unassigned ones for which
-    ///   it is the first replica among `query.nodes`.
+    /// - Parameter me: This node's name. The node counts the segments that `query.counters` assigns to it, and each unassigned
+    ///   segment for which it is the first replica among `query.nodes`.
     init(_ database: Database, _ file: HistoryFile, _ query: ReportQuery, me: String) throws(DatabaseError) {
         (self.database, self.file, self.query) = (database, file, query)
         // Read one snapshot, because `note_sums` holds corrections to `sums`. Closing the connection ends the transaction.
         try database.run("BEGIN")
         hasNotes = try database.hasNotes()
-        // Local complaints count by default: until published, no peer has them.
+        // Count this node's own complaints by default, because no peer has them until they are published.
         ownComplaints = [MailHistory.ownComplaints: me]
         try database.run("SELECT key, nodes, id FROM journals") { row in
             let nodes = row.text(1).split(separator: " ").map(String.init)
@@ -88,7 +88,7 @@ struct DayReport {
 
     // MARK: Rows
 
-    /// Counts the rows themselves, for a grouping or a filter that the totals lack.
+    /// Counts individual rows, for a grouping or a filter that the stored totals do not support.
     private func countRows(by grouping: ReportQuery.Grouping) throws(DatabaseError) -> [String: Sums] {
         let (condition, values) = try condition()
         var isComplaint = ownComplaints[MailHistory.ownComplaints] != nil ? "is_complaint" : "0"
@@ -201,7 +201,7 @@ struct DayReport {
                     domains.append(row.text(0))
                 }
             }
-            // The plus sign keeps SQLite from using the index, which is slower for a large share of the rows.
+            // The unary plus stops SQLite from using the index, which is slower than a scan when many rows match.
             add("+domain IN (SELECT value FROM json_each(?))", .text("[\(domains.joined(separator: ","))]"))
         }
         // Round the end up to a full hour, as the totals do, or to a full minute when grouping by minute.

@@ -30,7 +30,7 @@ extension MailHistory {
         return count
     }
 
-    /// Applies erasures of which only the hash is known: those of other nodes, and those that a crash interrupted.
+    /// Applies erasures for which only the address hash is known: those from other nodes, and those that a crash interrupted.
     package func applyErasures(to day: Int) throws(DatabaseError) {
         _ = try open(day, .write) { file, database throws(DatabaseError) in
             let erasure = DayErasure(file, database)
@@ -78,7 +78,7 @@ private struct DayErasure {
         if try database.hasNotes() {
             queries += ["SELECT DISTINCT address FROM notes", "SELECT words FROM notes WHERE instr(words, '@')"]
         }
-        // Key by bytes, as SQLite compares, because Swift treats composed and decomposed letters as equal.
+        // Use bytes as keys, to compare as SQLite does. Swift strings treat composed and decomposed letters as equal.
         var found: [[UInt8]: WallTime] = [:]
         for query in queries {
             try database.run(query) { row in

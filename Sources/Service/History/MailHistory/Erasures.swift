@@ -4,11 +4,11 @@ package import Primitives
 internal import SMTP
 internal import Synchronization
 
-/// The erased addresses, stored as keyed hashes. They keep a person's earlier mail out of the history when journals are read
-/// again or segments are copied from another node. Later mail is recorded as usual.
+/// The erased addresses, stored as keyed hashes. They keep an address's earlier mail out of the history when journals are reread or
+/// segments are copied from another node. Mail that is accepted after the erasure is recorded as usual.
 ///
-/// Each entry carries its key, so it stays valid on any node and in any cluster. A new key is used only when no entry is known.
-/// A cluster therefore has one key, or very few, and checking an address costs one HMAC per key.
+/// Each entry includes its hash key, so it stays valid on any node and in any cluster. A new key is used only when there are no
+/// entries yet. A cluster therefore has one key, or very few, and checking an address costs one HMAC per key.
 package final class Erasures: Sendable {
     package struct Entry: Codable, Hashable, Sendable {
         package var hash: String
@@ -203,7 +203,7 @@ package final class Erasures: Sendable {
             .map { WallTime(milliseconds: $0) }
     }
 
-    /// Whether the address was erased from mail that was accepted at this time.
+    /// Whether an erasure of this address applies to mail that was accepted at `time`.
     package func covers(_ address: String, at time: WallTime) -> Bool {
         mayCover(time) && self.time(of: address).map { time <= $0 } ?? false
     }
@@ -223,7 +223,7 @@ package final class Erasures: Sendable {
     /// Whether any erasure can affect mail accepted at this time. This check avoids hashing for new mail.
     package func mayCover(_ time: WallTime) -> Bool { state.withLock { time.milliseconds <= $0.latest } }
 
-    /// Whether a text quotes an address that was erased from mail accepted at this time.
+    /// Whether `text` quotes an address whose erasure applies to mail that was accepted at `time`.
     package func isQuoted(in text: String, at time: WallTime) -> Bool {
         mayCover(time) && Erasures.candidates(in: text).contains { covers($0, at: time) }
     }
@@ -272,7 +272,7 @@ package final class Erasures: Sendable {
 }
 
 extension MailRow {
-    /// Whether the row's address was erased. Such a row stays until its outcome is counted. Size 0 distinguishes it from mail to
-    /// a real address `erased@…`.
+    /// Whether the row's address was erased. Such a row stays until its outcome is counted. A size of 0 distinguishes the row from
+    /// mail to a real address `erased@…`.
     var isErased: Bool { size == 0 && local == Erasures.placeholder }
 }

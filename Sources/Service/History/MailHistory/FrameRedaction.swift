@@ -67,7 +67,7 @@ package struct FrameRedaction {
         return outcome
     }
 
-    /// The reason is a reply, which may quote an erased recipient in any form.
+    /// Also clears the reason of an erased recipient's resend, because the reason is an SMTP reply that may quote the address.
     private func redacted(resend original: CommandRecord) -> CommandRecord {
         var command = redacted(original)
         if erasedRecipients[command.message]?.isDisjoint(with: command.recipients) == false { command.reason = "" }

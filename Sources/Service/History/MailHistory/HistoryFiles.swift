@@ -118,7 +118,7 @@ extension MailHistory {
         return Dictionary(all.map { ($0.day, $0) }) { $0.hasMessages ? $1 : $0 }.values.sorted { $0.day > $1.day }
     }
 
-    /// The day's file. If a crash during expiry left both kinds, returns the totals file, which is complete by then.
+    /// The day's file. If a crash during expiry left both a mail and a totals file, returns the totals file, which is complete.
     func file(of day: Int) -> HistoryFile? {
         [false, true].map { HistoryFile(day: day, hasMessages: $0, in: directory) }.first(where: \.exists)
     }

@@ -10,7 +10,7 @@ package import Routing
 package final class HistoryWriter {
     /// How far a journal has been read.
     package struct Position: Hashable, Sendable {
-        /// Added to an offset to number a frame. No journal has this many frames.
+        /// From a checkpoint on, a frame's number is its offset plus this constant, which exceeds any journal's frame count.
         private static let firstOffsetNumber: UInt64 = 1 << 40
 
         /// The number of the last frame that was read (see `advance`).
@@ -26,9 +26,9 @@ package final class HistoryWriter {
 
         /// Numbers the next frame. Returns false if the history ignores this kind of frame.
         ///
-        /// Nodes compare and copy segments by these numbers, so all must number a frame alike. The number is a running count that
-        /// skips content-only frames, because a retired journal's trace file has neither those frames nor the offsets. After a
-        /// checkpoint a copy may have gaps, which make counting impossible, so from there on the offset is used.
+        /// Nodes compare and copy segments by these numbers, so all nodes must give a frame the same number. The number is a
+        /// running count that skips content-only frames, because a retired journal's trace file keeps neither those frames nor the
+        /// offsets. After a checkpoint a copy may have gaps, which make counting impossible, so the offset is used instead.
         package mutating func advance(to frame: ScannedFrame) -> Bool {
             let byOffset = Position.firstOffsetNumber + frame.offset
             switch frame.record {
@@ -135,7 +135,7 @@ package final class HistoryWriter {
         return try database.has(table: "journals") ? database : nil
     }
 
-    /// Makes the next writer read the journals from their start. Intact days skip the frames that they have.
+    /// Makes the next writer reread the journals from the start. Intact day files skip the frames that they have already read.
     static func rewind(in directory: String, includingRetired: Bool) throws(DatabaseError) {
         try openPositions(in: directory, .write)?
             .run("DELETE FROM journals WHERE ? OR NOT is_done", [.integer(includingRetired ? 1 : 0)])
@@ -234,7 +234,7 @@ package final class HistoryWriter {
                 isReport: accept.concerns != nil || accept.reversePath == nil && accept.clientAddress == "baton")
             erasures.redact(&row)
             day.add(row)
-            // The restored totals already include a restored message.
+            // A message that was queued from a backup is already counted in the totals that were restored with it.
             if !row.isReport, accept.clientAddress != MailHistory.restoreClient {
                 day.count(classifier.key(of: row)) { $0.accepted += 1 }
             }
@@ -351,7 +351,7 @@ package final class HistoryWriter {
 
     // MARK: Notes and copies
 
-    /// Stores notes durably. Those on expired days and erased recipients are dropped.
+    /// Stores notes durably, except those that concern expired days or erased recipients.
     package func store(_ notes: [MailNote.Addressed]) throws(DatabaseError) {
         let kept = notes.compactMap { subject, note in erasures.redacted(note, on: subject).map { (subject, $0) } }
         for (day, notes) in Dictionary(grouping: kept, by: { RowKey.day(of: $0.0.message.ulid.time) }) {

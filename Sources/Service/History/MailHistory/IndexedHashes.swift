@@ -3,8 +3,8 @@ internal import Primitives
 /// Generates the hashes that index Message-IDs or queue ids compactly: a partition number in the high bits and the CRC-32C of the
 /// text in the low bits. Searches also compare the text, to exclude collisions.
 ///
-/// Rows fill one partition after another. With the checksum alone, each commit would rewrite pages all over the index of a busy
-/// day, and compete with the journals for the disk.
+/// Rows fill one partition after another, which keeps index writes local. With the checksum alone, each commit would rewrite pages
+/// all over a busy day's index, and compete with the journals for the disk.
 struct IndexedHashes {
     enum Column: String {
         case messageID = "message_hash"
@@ -42,7 +42,7 @@ struct IndexedHashes {
 
     private static func lastPartition(_ column: Column, _ database: Database) throws(DatabaseError) -> Int64 {
         let highest = try database.integer("SELECT max(\(column.rawValue)) FROM mail WHERE \(column.isIndexed)")
-        // No real day exceeds 16 bits of partitions, but a damaged file may claim to.
+        // Clamp the partition number to 16 bits. No real day needs more, but a damaged file may contain a larger value.
         return Int64(UInt16(clamping: highest >> 32))
     }
 

@@ -40,7 +40,7 @@ package final class MailHistory: Sendable {
     /// Formats a day number as a date, such as `2026-12-01`.
     package static func date(of day: Int) -> String { String(start(of: day).rfc3339.prefix(10)) }
 
-    /// The start of the oldest day that has all its messages, or else of the newest day that has any.
+    /// The start of the oldest day that has not been trimmed. If all have been, the start of the newest day that has messages.
     package func begin() throws(DatabaseError) -> WallTime? {
         let days = try files().filter(\.hasMessages).map(\.day)
         for day in days.reversed()

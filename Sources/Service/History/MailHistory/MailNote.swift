@@ -1,6 +1,6 @@
 package import Primitives
 
-/// A fact about one recipient that its row does not hold: an upstream's report, a tag, an open or a click.
+/// A fact about one recipient that is stored apart from its `MailRow`: an upstream's report, a tag, an open or a click.
 ///
 /// Notes form a set. They may arrive repeatedly, in any order, and before their row (`architecture.md`, 'Notes').
 package struct MailNote: Codable, Hashable, Sendable {
@@ -12,7 +12,7 @@ package struct MailNote: Codable, Hashable, Sendable {
         case resent
         /// Stored once for the whole message, under the empty address.
         case tag
-        /// `text` lists what applies to the recipient: `opens`, `clicks`, `list`, `tags`.
+        /// `text` lists the features that the recipient's message uses: `opens`, `clicks`, `list`, `tags`.
         case tracked
 
         package var isReport: Bool { [.delivered, .deferred, .bounced, .complained].contains(self) }
@@ -31,7 +31,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     package typealias Addressed = (subject: Subject, note: MailNote)
 
     package var kind: Kind
-    /// Distinguishes a recipient's notes of one kind and upstream.
+    /// Distinguishes notes that have the same recipient, kind and upstream.
     package var serial: Int64 = 0
     package var upstream = ""
     /// When the event happened, in Unix milliseconds. `heard` is when Baton learnt of it.
@@ -47,7 +47,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     package var source = ""
     /// The node that recorded the report; empty if that was an older release.
     package var node = ""
-    /// The recipient was resent, so this report says nothing about its result.
+    /// The message was resent to the recipient, so this report does not determine the delivery status.
     package var isSuperseded = false
 
     package init(_ kind: Kind, at time: WallTime, heard: WallTime? = nil) {
@@ -58,7 +58,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     package var arrival: WallTime { MailNote.time(heard) }
     package var reply: String { (code == 0 ? "" : text.isEmpty ? "\(code)" : "\(code) ") + text }
 
-    /// `text` without the path and the query of a link, which can be a secret, as in `/reset/TOKEN`.
+    /// `text`, with a clicked link reduced to its origin, because the path or query can be a secret, as in `/reset/TOKEN`.
     package var publicText: String {
         guard kind == .clicked, let (scheme, rest) = text.split(atFirst: ":") else { return text }
         return "\(scheme)://\(rest.dropFirst(2).prefix { $0 != "/" && $0 != "?" })"
@@ -70,7 +70,7 @@ package struct MailNote: Codable, Hashable, Sendable {
     }
 }
 
-/// What the notes say about the recipient. Searches and totals both use these definitions.
+/// Delivery and engagement facts derived from the notes. Searches and totals both use these definitions.
 extension MailRow {
     package func notes(_ kind: MailNote.Kind) -> [MailNote] { notes.filter { $0.kind == kind } }
 
@@ -80,9 +80,9 @@ extension MailRow {
     }
 
     package var lateBounce: MailNote? { report(.bounced) }
-    /// A bounce outweighs a confirmation, because a mailbox provider can accept a message and return it later.
+    /// The upstream's delivery report, unless a bounce was reported too: a mailbox provider can accept mail and bounce it later.
     package var confirmation: MailNote? { lateBounce == nil ? report(.delivered) : nil }
-    /// A click proves an open, even if the reader loads no images.
+    /// The number of opens. A click counts as one open if none was recorded, since the reader may load no images.
     package var opens: Int { max(notes(.opened).count, min(1, notes(.clicked).count)) }
 
     var isTagged: Bool { notes(.tracked).contains { $0.text.contains(bytes: "tags") } }

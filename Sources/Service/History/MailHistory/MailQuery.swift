@@ -50,7 +50,7 @@ struct DaySearch {
             ? "(is_complaint = 1 OR key IN (SELECT key FROM complaint_marks))" : "is_complaint = 1"
         guard var (conditions, values) = try conditions(query) else { return [] }
         if query.isComplaint { conditions.append(isComplaint) }
-        // The condition for a queue id also selects replies that merely contain it, so the limit applies afterwards.
+        // The SQL condition for a queue id also matches replies that merely contain the id, so apply the limit after filtering.
         let queueID = query.queueID.map(MailRow.withoutBrackets)
         values.append(.integer(queueID == nil ? Int64(limit) : -1))
         let text = conditions.isEmpty ? "" : "WHERE " + conditions.joined(separator: " AND ")

@@ -52,7 +52,7 @@ package struct ReportQuery: Hashable, Sendable {
     package var reportingUpstreams: Set<String> = []
     /// Whether intervals without mail get a row, too.
     package var fillsGaps = false
-    /// The nodes that are queried. Each journal is counted only by its first replica that is among them.
+    /// The nodes that are queried. Each journal is counted by only one of them: the journal's first replica that is in this list.
     package var nodes: [String] = []
     /// Overrides the counting node of a segment (keyed as in `MailHistory.positions`) when another replica has read further.
     package var counters: [String: String] = [:]

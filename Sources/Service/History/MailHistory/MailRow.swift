@@ -126,7 +126,7 @@ extension ULID {
 }
 
 extension MailRow {
-    /// Replaces the reply of the last attempt. The attempt's code stays in the row.
+    /// Replaces the last attempt's reply with an operator's note. The attempt's reply code is kept.
     mutating func setOperatorNote(by name: String, reason: String) {
         // Truncate the note, because every recipient's row gets a copy, and older nodes accepted reasons of any length.
         reply = "by " + name.truncated(toBytes: 255) + (reason.isEmpty ? "" : ": " + reason.truncated(toBytes: 1000))

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// What notes add to the totals. Unless stated otherwise, a counter counts recipients.
+/// The counters that notes contribute to the totals. Unless stated otherwise, a counter counts recipients.
 package struct NoteCounts: Codable, Hashable, Sendable {
     /// The raw values are stored on disk, so they must not change.
     package enum Counter: Int {
@@ -11,7 +11,7 @@ package struct NoteCounts: Codable, Hashable, Sendable {
         /// These three are counted per cause.
         case bounced, deferred, resent
         case confirmed
-        /// Accepted by an upstream that reports deliveries. It is not stored, because it depends on the configuration.
+        /// Recipients accepted by an upstream that reports deliveries. Not stored, because it depends on the configuration.
         case confirmable
         case trackedForOpens, trackedForClicks, listed
         case opened, openedWithPixel, openedByMachine, clicked, clickedByMachine, unsubscribed

@@ -2,8 +2,8 @@ internal import Primitives
 
 /// Writes notes to a day's file and keeps their totals in step with the rows, within the caller's transaction.
 struct NoteWriter {
-    /// The tables are separate from `mail` and `sums`, so that older releases can still use the file. `noted` has what each row
-    /// last added to `note_sums`.
+    /// The tables are separate from `mail` and `sums`, so that older releases can still use the file. `noted` records each row's
+    /// last contribution to `note_sums`.
     static let schema = """
         CREATE TABLE IF NOT EXISTS notes (
             message BLOB NOT NULL, address TEXT NOT NULL, kind TEXT NOT NULL, serial INTEGER NOT NULL, via TEXT NOT NULL,
@@ -27,7 +27,7 @@ struct NoteWriter {
     /// The highest message id that has a note. Newer messages need no lookup.
     private var newest = ULID.zero
     private var changed: Set<MailNote.Subject> = []
-    /// False while rows are stored that the totals may include already.
+    /// Set to false while storing rows that the totals may already include.
     var updatesTotals = true
 
     init(_ database: Database, _ classifier: RowClassifier) throws(DatabaseError) {
@@ -36,7 +36,7 @@ struct NoteWriter {
     }
 
     mutating func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
-        // An older release's event lacks some details. Fill them in when its feedback file is imported.
+        // A note from an older release's event lacks some details. Fill them in when that release's feedback file is imported.
         try database.run(
             """
             INSERT INTO notes VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)

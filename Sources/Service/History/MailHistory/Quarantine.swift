@@ -53,7 +53,7 @@ extension MailHistory {
         damaged.withLock { _ = $0.insert(name) }
     }
 
-    /// Moves the damaged files aside, and has the journals read again to refill them.
+    /// Moves the damaged files aside, and rewinds the read positions so that new files are filled from the journals.
     ///
     /// - Parameter includingRetired: Whether to reread retired journals too. Older releases keep no subjects in their trace
     /// files, so another node's copy of the history is the better source.

@@ -97,7 +97,7 @@ extension MailHistory {
             }
             try database.resolveNames(in: &rows)
             try database.addNotes(to: &rows, forCopy: true)
-            // Notes can be many and long, so they end a page early.
+            // Limit the page by the size of its notes too, because they can be numerous and long.
             var room = MailHistory.noteBytesPerPage
             let count = rows.prefix { row in
                 defer { room -= row.notes.reduce(0) { $0 + 200 + $1.text.utf8.count } }
@@ -208,7 +208,7 @@ extension SegmentTotals {
             sums.example = line.example
             try database.add(sums, line.key, journal: key)
         }
-        // A node gets its own complaints back if a power failure lost the last of them.
+        // The segment can hold this node's own complaints, if a power failure lost the latest ones and a peer had copied them.
         let isOwn = key == MailHistory.ownComplaints
         try database.execute(isOwn ? "DELETE FROM complaints" : "DELETE FROM complaint_copies WHERE journal = \(key)")
         for line in complaints.map({ $0.redacted(erasures) }) {

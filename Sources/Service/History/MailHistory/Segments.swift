@@ -1,7 +1,7 @@
 package import Primitives
 
-/// A *segment* is what one journal contributed to one day: totals and rows. It is the unit that nodes copy, and that exactly one
-/// node counts in a report. The complaints that a node received on a day form a segment too, under a random id.
+/// A *segment* is the totals and rows that one journal contributed to one day. Nodes copy history segment by segment, and a report
+/// counts each segment on exactly one node. A node's complaints of one day form a segment too, under a random id.
 extension MailHistory {
     /// How complete a node's copy of a segment is.
     package struct Position: Codable, Hashable, Sendable {
@@ -9,7 +9,7 @@ extension MailHistory {
         package var frames: Int
         /// The node that opened the journal, then the other replicas.
         package var nodes: String
-        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals a gap. Nil from an older node.
+        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals skipped frames. Nil from an older node.
         package var events: Int?
         /// Whether the day still has its finished messages. Nil from an older node.
         package var hasRows: Bool?
@@ -50,7 +50,7 @@ extension MailHistory {
         try fileLock.withLock { _ throws(DatabaseError) in try HistoryWriter.progress(of: journals, in: directory) }
     }
 
-    /// Brings the segment of this node's own complaints up to date. Files of older releases lack it.
+    /// Updates the segment of this node's own complaints, so that peers copy them. Creates the segment if the file lacks it.
     package func publishComplaints(of day: Int) throws(DatabaseError) {
         _ = try open(day, .write) { _, database throws(DatabaseError) in
             let count = try database.integer("SELECT total(count) FROM complaints")

@@ -1,7 +1,7 @@
 package import Primitives
 package import Store
 
-/// The response to a request with an idempotency key. A retry within a day gets the same one.
+/// The response to a request with an idempotency key. A retry within a day gets the same response.
 package struct StoredResponse: Codable, Hashable, Sendable {
     package static let collection = "responses"
     static let lifetime = Duration.hours(24)
@@ -26,7 +26,7 @@ package struct StoredResponse: Codable, Hashable, Sendable {
             name: entry.key, digest: digest, answer: answer, at: expiry + (Duration.zero - StoredResponse.lifetime))
     }
 
-    /// Nil if it does not fit into the store.
+    /// The response as a store entry; nil if it exceeds the store's size limits.
     package var stored: StoreEntry? {
         let time = WallTime(milliseconds: at)
         let entry = StoreEntry(

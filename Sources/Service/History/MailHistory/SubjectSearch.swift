@@ -3,7 +3,7 @@
 /// The full-text index splits subjects at spaces and at most combining marks. That suits Latin, Greek and Cyrillic, but not
 /// scripts without spaces (Thai, Japanese) or with vowel signs (Hindi). Subjects with such scripts are searched for substrings.
 enum SubjectSearch {
-    /// The letters and marks of the other scripts, without symbols and emoji.
+    /// The letters and marks of the scripts that the full-text index does not suit, without symbols and emoji.
     private static let otherScripts: [ClosedRange<Unicode.Scalar>] = [
         "\u{0590}"..."\u{1DFF}", "\u{2C00}"..."\u{D7FF}", "\u{F900}"..."\u{FDFF}", "\u{FE70}"..."\u{FFEF}",
         "\u{10000}"..."\u{1EFFF}", "\u{20000}"..."\u{3FFFF}",
@@ -21,7 +21,7 @@ enum SubjectSearch {
         let substrings = ([hasOtherScript] + words.map { _ in "subject GLOB ?" }).joined(separator: " AND ")
         let patterns = words.map { Database.Value.containing(String(String.UnicodeScalarView($0))) }
         if words.joined().contains(where: isOtherScript) { return (substrings, patterns) }
-        // The index ignores diacritics. Quotes keep a word from being an operator.
+        // The index ignores diacritics. Quoting keeps a word from being parsed as an FTS5 operator.
         let prefixes = words.map { "\"\(String(String.UnicodeScalarView($0.filter { !isMark($0) })))\"*" }
         return (
             """

@@ -38,7 +38,7 @@ extension MailHistory {
             dropped(file.name, .retention)
         }
         var size = try self.size.bytes
-        // One day's failure must not keep the others from making room.
+        // Continue after a failure, so that the other days can still free disk space.
         var failure: DatabaseError?
         for file in try files().reversed() {
             do throws(DatabaseError) {

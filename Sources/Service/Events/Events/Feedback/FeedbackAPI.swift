@@ -160,7 +160,7 @@ package final class FeedbackAPI: HTTPService {
     }
 }
 
-/// Limits rejections. A client with too many gets no reasons for a while, and cannot flood the log.
+/// Rate-limits rejected requests. A client over the limit gets 429 without the reason for a while, and cannot flood the log.
 struct RefusedClients {
     /// The most rejections with a reason that one address gets per `window`.
     static let limit = 30

@@ -12,7 +12,7 @@ package final class FeedbackServer: Sendable {
     package let server: ReloadableServer
     private let thread = WorkThread("feedback-fetch")
 
-    /// Starts listening, if an address is configured. Call it after `AdminServer` handles peers' requests.
+    /// Starts listening, if an address is configured. Call it only after `AdminServer` has begun to handle peers' requests.
     package convenience init(
         _ configuration: Configuration, services: NodeServices
     ) throws(HTTPServerError) {

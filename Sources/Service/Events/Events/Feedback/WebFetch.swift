@@ -23,7 +23,7 @@ struct WebFetch: Sendable {
     }
 }
 
-/// Caches certificates by URL for a day, and failures for a minute, so that forged messages cause no flood of requests.
+/// Caches certificates by URL for a day, and failures for a minute, so that forged messages cannot cause a flood of fetches.
 final class CertificateCache: Sendable {
     private struct Entry: Sendable {
         var pem: [UInt8]?
@@ -54,7 +54,7 @@ final class CertificateCache: Sendable {
             entries = entries.filter { now - $0.value.at < CertificateCache.age }
             if entries.count >= CertificateCache.limit { entries = entries.filter { $0.value.pem != nil } }
             guard entries.count < CertificateCache.limit else { return false }
-            // Cache a failure during the fetch, so that concurrent callers fail instead of sending a second request.
+            // Mark the URL as failed until the fetch completes, so that concurrent callers fail instead of fetching it again.
             entries[url] = Entry(pem: nil, at: now)
             return true
         }

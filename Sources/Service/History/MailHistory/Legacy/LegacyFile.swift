@@ -22,7 +22,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
     /// - Parameter successor: Returns nil before cluster version 3.
     package init(_ database: Database, thread name: String, successor: @escaping @Sendable () -> Store?) {
         (self.database, self.successor, thread) = (database, successor, WorkThread(name))
-        // Reveals a damaged file at start-up, before a request needs it.
+        // Read the first page now, to detect a damaged file at start-up instead of during a request.
         thread.begin { [health] in
             guard access(database.path, F_OK) == 0 else { return }
             _ = health.observe { () throws(DatabaseError) in try database.storeEntries(after: "") }
@@ -36,7 +36,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
     /// Whether the file may have rows that the store lacks, and `move` can still succeed.
     package var isMoving: Bool { store != nil && !isMoved && health.failure == nil }
 
-    /// Nil if there is no file. Query the file first and the store second, or a row that `move` migrates meanwhile is missed.
+    /// Returns nil if there is no file. Read the file before the store, or a row that `move` migrates in between is missed.
     package func read<Value: Sendable>(_ work: @escaping @Sendable (Database) throws(DatabaseError) -> Value)
         async throws(DatabaseError) -> Value?
     {
@@ -59,7 +59,7 @@ package final class LegacyFile<Database: LegacyDatabase>: Sendable {
         }.get()
     }
 
-    /// Merges the rows into the store, if that is open, and then deletes the file. After a crash it simply runs again.
+    /// If the store is open, merges the rows into it and then deletes the file. It is safe to rerun after a crash.
     package func move() async throws(DatabaseError) {
         guard !isMoved, let store else { return }
         var next: String? = ""

@@ -14,7 +14,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
 
     package init(path: String) { self.path = path }
 
-    /// A power failure may lose the last entries, but the journals also deduplicate these messages for 15 minutes.
+    /// Commits are not synced. A power failure may lose the last entries, but the journals also deduplicate for 15 minutes.
     private func open() throws(DatabaseError) -> Database {
         if let database { return database }
         let new = try Database(path, .create)

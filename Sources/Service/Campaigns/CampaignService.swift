@@ -5,7 +5,7 @@ package struct CampaignService: Service {
     package let services: NodeServices
     package let caller: Caller
     let host: BroadcastHost
-    /// Set for a caller that may reach only the lists and broadcasts of this key.
+    /// If set, the caller may access only the lists and broadcasts of this API key.
     let apiKey: String?
 
     package init(_ host: BroadcastHost, for caller: Caller, apiKey: String? = nil) {

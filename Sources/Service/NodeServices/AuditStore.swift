@@ -15,7 +15,7 @@ package final class AuditStore: Sendable {
         self.log = log
     }
 
-    /// Returns nil once the entries are on disk. A failure is also logged.
+    /// Stores the entries. Returns nil once they are on disk, or else the error, which is also logged.
     @discardableResult
     package func add(_ entries: [AuditEntry], _ lists: [AuditedMessages] = []) async -> DatabaseError? {
         do throws(DatabaseError) {
@@ -56,7 +56,7 @@ package final class AuditStore: Sendable {
         }
     }
 
-    /// For nodes that fetch lists before cluster version 3.
+    /// The keys of the message lists in `audit.db`, which peers fetch before cluster version 3.
     package func listKeys(after key: String) async -> Result<[String], DatabaseError> {
         do {
             return .success(try await legacy.read { file throws(DatabaseError) in try file.listKeys(after: key) } ?? [])
@@ -74,7 +74,7 @@ extension Result where Failure == DatabaseError {
 }
 
 extension AuditEntry {
-    /// A decoded entry with its texts cut to length; nil if its id is malformed.
+    /// The entry with its texts truncated to `maximumText`; nil if its id is malformed. Use it on decoded entries.
     package var validated: AuditEntry? {
         ULID(text: id).map {
             AuditEntry(

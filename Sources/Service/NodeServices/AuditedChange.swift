@@ -43,7 +43,7 @@ extension NodeServices {
             action: [caller.action, change.verb].compactMap(\.self).joined(separator: " "),
             subject: change.subject, count: change.count, reason: caller.reason)
         let lists = AuditedMessages.lists(of: change.messages, for: entry)
-        // A stalled disk must not block commands. The entry is then written late, and the peers have it meanwhile.
+        // A stalled disk must not block commands. On timeout, the local write finishes later and peers get the entry directly.
         let isConfirmed = Flag()
         await TaskPool.wait(atMost: .seconds(5)) { [audit] in
             if await audit.add([entry], lists) == nil, await audit.confirm(within: PeerTimeout.glance) {
@@ -61,7 +61,7 @@ extension NodeServices {
         case .done: await audit(change, by: caller)
         case .refused(let reason): throw ServiceError(reason, .conflict)
         case .unanswered:
-            // The request fails, but the record was written and will spread.
+            // The request fails, but the record was written locally and will be replicated, so audit it.
             var pending = change
             pending.subject += ", not yet confirmed by a majority"
             await audit(pending, by: caller)

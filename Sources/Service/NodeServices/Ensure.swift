@@ -21,7 +21,7 @@ package final class Ensure: Sendable {
     package var hasChanged: Bool { changed.load(ordering: .relaxed) }
     package func noteChange() { changed.store(true, ordering: .relaxed) }
 
-    /// Wraps the usual JSON of a response or a command.
+    /// Wraps the JSON result of a request or a command in `{"changed":…,"result":…}`.
     package func wrap(_ result: [UInt8]) -> [UInt8] {
         Self.head(changed: hasChanged) + result.dropLast(result.last == 0x0a ? 1 : 0) + Array("}\n".utf8)
     }
@@ -38,7 +38,7 @@ package final class Ensure: Sendable {
     private static func head(changed: Bool) -> [UInt8] { Array(#"{"changed":\#(changed),"result":"#.utf8) }
 }
 
-/// The response to an idempotent removal of something that does not exist. It ends a command early.
+/// The response to an idempotent removal of something that does not exist. It is thrown to end a command early.
 package struct AbsentAnswer: Codable, Error {
     var changed = false
     package var absent: String
@@ -52,7 +52,7 @@ extension NodeServices {
         let absence: ErrorAnswer? = isRemoval && response.status == 404 ? response.decode() : nil
         guard response.status == 200 || absence != nil else { return response }
         if !ensure.hasChanged {
-            // The local copy may be stale, or hold the change of an earlier request that no majority confirmed.
+            // Confirm with a majority: the local copy may be stale, or hold an earlier request's unconfirmed change.
             guard isCurrent, await catchUp(), await relay.store()?.confirm(within: .seconds(10)) != false else {
                 return .error(
                     503, "no majority of the nodes confirms the present state; try again, or see baton status")

@@ -1,6 +1,6 @@
 package import Node
 
-/// The nodes that this one knows, by name. Only a node's current disk represents it; copies on its former disks are lost.
+/// The nodes that this node knows, by name. Each is represented by its current disk; copies on former disks count as lost.
 package struct Membership: Sendable {
     package struct Member: Sendable {
         package var status: NodeStatus.PeerStatus
@@ -9,7 +9,7 @@ package struct Membership: Sendable {
         package func says(_ key: String) -> String? { status.says[key].map { String(decoding: $0, as: UTF8.self) } }
     }
 
-    /// Without this node, and without those that were forgotten.
+    /// The other nodes, except those that were forgotten.
     package private(set) var others: [Member] = []
     /// The nodes that `baton node forget` removed.
     package private(set) var forgotten: Set<String> = []
@@ -26,7 +26,7 @@ package struct Membership: Sendable {
         others = byName.values.map { Member(status: $0) }.sorted { $0.name < $1.name }
     }
 
-    /// Of two disks of one node, the live one is current, or else the one that was heard last.
+    /// Whether `a` rather than `b` is a node's current disk: the live disk wins, or else the one that was heard from last.
     private static func supersedes(_ a: NodeStatus.PeerStatus, _ b: NodeStatus.PeerStatus) -> Bool {
         if a.isAlive != b.isAlive { return a.isAlive }
         if a.isConnected != b.isConnected { return a.isConnected }

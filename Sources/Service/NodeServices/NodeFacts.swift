@@ -42,7 +42,7 @@ package struct NodeFacts: Sendable {
     /// The certificates that this node uses.
     package var certificates: [ShownCertificate] = []
     package var handshakes = Handshakes()
-    /// How far the time that the node uses is ahead of its system clock; nil if it uses that clock.
+    /// How far the node's cluster-agreed time is ahead of its system clock; nil if the two agree.
     package var clockCorrection: Duration?
     package var isTimeAgreed = true
 }
@@ -79,7 +79,7 @@ extension NodeFacts {
 }
 
 extension NodeFacts.RefusedPeer {
-    /// Keeps the last 20 s, since a refused peer retries every few seconds. Omits refusals of replaced disks, which need no action.
+    /// The refusals of the last 20 s (a refused peer retries every few seconds), except for replaced disks, which need no action.
     fileprivate static func current(_ refusals: [PeerRefusal]) -> [NodeFacts.RefusedPeer] {
         let since = Clock.wall() + .seconds(-20)
         return refusals.filter { $0.last > since && $0.cause != .otherDisk }.map {

@@ -7,7 +7,7 @@ package import Relay
 package import SendingAPI
 package import Submission
 
-/// What every feature needs of the node that it runs on. In the product, `RelaySource.swift` implements the protocols.
+/// The node's facilities that all features use. Outside tests, `RelaySource.swift` implements the protocols.
 package struct NodeServices: Sendable {
     package let state: any NodeState
     package let queue: any NodeQueue
@@ -44,12 +44,12 @@ package protocol NodeState: Sendable {
     func status() async -> NodeStatus
     func membership() async -> Membership
     func time() async -> WallTime
-    /// Unlike `time`, it is not corrected to follow the majority of the nodes.
+    /// The system clock's time. Unlike `time`, it is not corrected to follow the majority of the nodes.
     func systemTime() async -> WallTime
     func facts() async -> NodeFacts
     /// Nil while the suppression list is in the cluster's records.
     func suppressionStore() async -> SuppressionStore?
-    /// Nil until the cluster is finalized.
+    /// Nil until cluster version 2 is active.
     func eventServices() async -> EventServices?
 }
 

@@ -82,7 +82,7 @@ package struct PeerAnswers: Sendable {
 
     package init() {}
 
-    /// A suffix for an error text.
+    /// A suffix for an error message that lists the nodes that did not respond; empty if there are none.
     package static func note(silent: [String]) -> String {
         silent.isEmpty ? "" : " (no response from: \(silent.joined(separator: ", ")))"
     }

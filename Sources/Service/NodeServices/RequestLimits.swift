@@ -1,8 +1,8 @@
 internal import HTTP
 internal import Primitives
 
-/// Limits that apply to every route of the admin API (`ops/docs/http.md`, 'Limits'). They keep what a request stores in journals
-/// and in the audit log small, and what it forwards to other nodes within one peer message.
+/// Limits that apply to every route of the admin API (`ops/docs/http.md`, 'Limits'). They keep journal and audit log entries small,
+/// and ensure that a forwarded request fits into one peer message.
 package enum RequestLimits {
     /// `reason`, `name`, `filter` and `parameter` are lengths in bytes.
     package static let reason = 1000

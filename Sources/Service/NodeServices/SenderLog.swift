@@ -33,7 +33,7 @@ package struct SenderLog: Sendable {
         }
     }
 
-    /// Visits the refusals of whole hours, the newest hour first, and ends with the first hour for which `visit` returns false.
+    /// Visits the refusals hour by hour, newest first. If `visit` returns false, the scan stops at the end of that hour.
     package func scan(_ kind: Refusals, since: WallTime, until: WallTime, _ visit: (RefusedMail) -> Bool)
         async throws(ServiceError)
     {
@@ -51,7 +51,7 @@ package struct SenderLog: Sendable {
         }
     }
 
-    /// Removes erased addresses from the file.
+    /// Removes erased addresses from the stored refusals.
     package func applyErasures() async throws(DatabaseError) {
         guard let store else { return }
         var (next, hasErased) = (Optional(""), false)

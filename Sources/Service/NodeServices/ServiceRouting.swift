@@ -3,7 +3,7 @@ package import HTTP
 package import MailAPI
 internal import Primitives
 
-// What the route tables of both HTTP APIs need to call a service.
+// Helpers that the route tables of both HTTP APIs use to call a service.
 
 extension RouteTable {
     /// Rejects a request that exceeds `RequestLimits`, and otherwise routes it.
@@ -59,7 +59,7 @@ extension Caller {
 }
 
 extension HTTPResponse {
-    /// Cuts the middle out of a long error, which may quote megabytes of input. The field name comes first, and the remedy last.
+    /// Shortens a long error, which may quote megabytes of input. Keeps the start (the field name) and the end (the remedy).
     fileprivate var withShortError: HTTPResponse {
         let kept = 1000
         guard status >= 400, body.count > 2 * kept, let text = (decode() as ErrorAnswer?)?.error,
@@ -85,7 +85,7 @@ extension HTTPRequest {
         return min(max(1, limit), RequestLimits.listed)
     }
 
-    /// - Parameter example: Shown if the body is not of this type.
+    /// - Parameter example: A sample body for the error message, in case the request's body cannot be decoded.
     package func json<Body: Decodable>(like example: String) throws(ServiceError) -> Body {
         do { return try JSONDecoder().decode(Body.self, from: Data(body)) } catch {
             throw ServiceError((fieldProblem(error).map { $0 + "; " } ?? "") + "expected JSON such as \(example)")
@@ -134,7 +134,7 @@ private struct AnyNumber: Decodable {
     }
 }
 
-/// `by` and `reason` of a body, decoded separately so that no mistyped field hides them.
+/// The fields `by` and `reason` of a body. They are decoded separately, so that an invalid other field does not hide them.
 private struct Attribution: Decodable {
     private enum Key: CodingKey { case by, reason }
 

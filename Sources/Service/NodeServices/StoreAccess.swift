@@ -41,12 +41,12 @@ extension Store {
         return entries
     }
 
-    /// `done` means that a majority has these entries, and all earlier changes of this node.
+    /// Writes the entries. Returns `done` once a majority has them and all earlier changes of this node.
     package func save(_ entries: [StoreEntry]) async throws(ServiceError) -> RecordOutcome {
         try await write(entries, within: .seconds(10)).fromStore() ? .done : .unanswered
     }
 
-    /// Writes what `decide` returns to this node's file. Nothing changes between its reads and the write.
+    /// Runs `decide` and writes the entries that it returns to this node's file. No other change can intervene.
     package func change<Value: Sendable>(
         _ decide: @escaping @Sendable (StoreFile) throws(DatabaseError) -> ([StoreEntry], Value)
     ) async throws(ServiceError) -> Value {
@@ -100,7 +100,7 @@ extension NodeServices {
 
     /// Fetches every change that any node has confirmed so far. Returns false if no majority responded.
     ///
-    /// After false, the local copy may be stale. Write the change even if the copy already seems to have it.
+    /// If it returns false, the local copy may be stale, so callers must write a change even if the copy seems to have it already.
     @discardableResult
     package func catchUp() async -> Bool { await state.suppressionStore() == nil ? true : await relay.catchUpStore() }
 

@@ -5,7 +5,7 @@ package enum TimeText {
     package static let expectation =
         "a duration such as 7d, a date such as 2026-12-01, or a time such as 2026-12-01T12:00Z"
 
-    /// A duration counts from now. Nil if the text is malformed, or the time has passed.
+    /// Parses a future time; a duration counts from now. Nil if the text is malformed, or the time has passed.
     package static func end(_ text: String, from now: WallTime) -> WallTime? {
         let end = Duration(text: text).map { now + $0 } ?? time(text)
         return end.flatMap { $0 > now ? $0 : nil }

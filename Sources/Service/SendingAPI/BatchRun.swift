@@ -4,9 +4,9 @@ internal import Primitives
 
 /// One attempt at a large request without an idempotency key.
 ///
-/// The journals deduplicate an unkeyed message only if it was accepted seconds before a failure, and a large request can take
-/// longer. Its copies therefore use the run's token as their idempotency key. The token changes when a run completes, so a retry
-/// adds only the missing copies, while an identical request after a success sends them all again. Tokens are stored as numbered
+/// The journals deduplicate a message without a key only if it was accepted seconds before a failure, and a large request can take
+/// longer. So the request's copies use the run's token as their idempotency key. The token changes when a run completes: a retry
+/// adds only the missing copies, but an identical request after a success sends them all again. Tokens are stored as numbered
 /// entries of the idempotency log, and the last entry is current.
 struct BatchRun: Sendable {
     private(set) var token = ""

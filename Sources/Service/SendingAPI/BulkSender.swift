@@ -9,7 +9,7 @@ package import Submission
 internal import Synchronization
 package import Templates
 
-/// Composes the messages of a broadcast, and runs them through the pipeline like those of a request.
+/// Composes the messages of a broadcast, and runs them through the same pipeline as the messages of API requests.
 package struct BulkSender: Sendable {
     package struct Recipient: Sendable {
         let address: String
@@ -29,7 +29,7 @@ package struct BulkSender: Sendable {
         case deferred(reason: String)
     }
 
-    /// Separate from the threads of requests, which must not wait for a broadcast.
+    /// Broadcasts have their own threads, so that API requests never wait for a broadcast.
     private static let threads = KeyThreads()
     /// The client address used in the `Received` header and for routing.
     private static let client = "127.0.0.1"
@@ -54,14 +54,14 @@ package struct BulkSender: Sendable {
         self.pipeline = pipeline
     }
 
-    /// Prepares one batch of at least one recipient from the start of the list. The messages count against the key's limits.
+    /// Prepares messages for a prefix of `recipients`, which has at least one. The messages count against the key's limits.
     ///
     /// Throws if the message would be rejected for every recipient, so that a wrong setting does not fail the whole audience.
     package func prepare(_ recipients: [Recipient]) async throws(RequestError) -> [Outcome] {
         injectTrap(at: "rendering", ifNamedIn: recipients.map { Array($0.address.utf8) })
         let composed = await compose(recipients)
         var mails = composed.compactMap { try? $0.get() }
-        // Bounces appear in the broadcast's report, instead of in the author's mailbox.
+        // Request no delivery notifications: bounces appear in the broadcast's report instead of in the author's mailbox.
         for index in mails.indices { mails[index].envelope.options.set(RecipientOptions(notify: []), of: 0) }
         if let first = mails.first { try await checkSender(of: first, ignoringTransient: false) }
         var answers = await pipeline.prepare(mails)[...]

@@ -50,7 +50,7 @@ struct ControlledSMTPMail: ControlHeaderHandler {
             let name = HeaderSection(ofStuffed: DotStuffing.stuffed(mail.content[0..<mail.headerSize]), limit: 1 << 20)
                 .values(of: mail.keyField).first
         else { return order }
-        // Over SMTP, only the key and the envelope identify a message, because a client may rebuild the content for a retry.
+        // Identify SMTP mail only by its idempotency key and envelope, because a client may rebuild the content for a retry.
         let addresses = ([envelope.reversePath].compactMap(\.self) + envelope.recipients).map(\.description)
         order.idempotencyKey = hexadecimal(SHA256.hash(Array(([name] + addresses).joined(separator: "\n").utf8)))
         order.digests = order.digests.map { _ in [] }

@@ -89,7 +89,7 @@ package final class IdempotencyLog: Sendable {
         try await redact(containing: "@") { erasures.redactedAnswer(of: $0) }
     }
 
-    /// Reapplies the erasures if older responses have been replicated here since, for example from a node that was down.
+    /// Reapplies the erasures if responses that predate them have been replicated here, for example from a node that was down.
     package func applyToArrivals(_ erasures: Erasures) async throws(DatabaseError) {
         if let oldest = legacy.store?.takeOldestChange(), erasures.mayCover(oldest) { try await apply(erasures) }
     }

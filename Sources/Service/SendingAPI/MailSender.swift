@@ -26,7 +26,7 @@ struct MailSender: Sendable {
         /// The client's socket; nil for mail from SMTP.
         var socket: Int32?
         var idempotencyKey: String?
-        /// Whether the application chose the key, and may therefore reuse it for other content.
+        /// Whether the application chose the idempotency key itself (not its SDK), and so might reuse it for other content.
         var isKeyChosen = false
         /// The envelope of mail from SMTP, whose options apply to every message.
         var envelope: Envelope?
@@ -133,8 +133,8 @@ struct MailSender: Sendable {
         let entry = StoredResponse(
             name: name, digest: digest, answer: StoredAnswer.text(results), at: order.time)
         await idempotencyLog.add([entry])
-        // Wait for replication only if the application chose the key, and so might reuse it for other content, which only this
-        // entry can detect. The journals already recognise a plain retry on any node.
+        // Wait for replication only if the application chose the key, because only this entry can detect that the key is reused for
+        // other content. The journals already recognise an identical retry on any node.
         let replication = Task(executorPreference: TaskPool.shared) { [cluster] in await cluster.replicate(entry) }
         if order.isKeyChosen { await replication.value }
         return results
@@ -142,8 +142,8 @@ struct MailSender: Sendable {
 
     /// Answers a request with the results of an earlier one that had the same key and digest.
     ///
-    /// The digest, which must stay the same across versions, covers neither the route nor the invalid entries of a batch. So the
-    /// results may belong to a request with other entries, or to a batch although this request is all-or-nothing.
+    /// The digest covers neither the route nor a batch's invalid entries, and cannot change between versions. So the earlier
+    /// request may have had other entries, or may have been a batch although this request is all-or-nothing.
     private func replay(_ results: Results, to order: Order) throws(RequestError) -> Results {
         // Over SMTP, the content is not compared.
         guard order.envelope == nil else { return results }
@@ -154,7 +154,7 @@ struct MailSender: Sendable {
                 accepted.to = mail.toText
                 return Results.Element.success(accepted)
             case (.failure(let first), .failure(let error)) where first.kind == error.kind: return result
-            // The earlier failure stands, unless it was a parse error: this entry parsed, so the two requests must differ.
+            // Replay the earlier failure, unless it was a parse error: this entry parsed, so then the two requests differ.
             case (.failure(let first), .success) where ![.malformed, .unknownTemplate].contains(first.kind):
                 return result
             default: throw MailSender.conflict
@@ -203,7 +203,7 @@ struct MailSender: Sendable {
         guard let failure = partial ?? errors.first,
             call.isWhole || partial != nil || errors.count(where: \.isTransient) == results.count
         else { return outcome }
-        // A retry of the request must not duplicate the messages that were accepted.
+        // Treat the response as lost, so that a retry of the request does not duplicate the messages that were accepted.
         await pipeline.responseWasLost(for: outcome.queued)
         throw failure
     }

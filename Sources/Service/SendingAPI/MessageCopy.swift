@@ -14,7 +14,7 @@ struct MessageCopy: Sendable {
     enum Rank: CaseIterable {
         /// The copy whose id is returned in the response.
         case answered
-        /// The first copy of an entry whose id is not in the response.
+        /// The first copy of any other entry. The response does not contain its id.
         case firstOfEntry
         case other
     }
@@ -90,7 +90,7 @@ struct MessageCopy: Sendable {
             identity: identity.map { .idempotencyKey(Array($0.utf8), digest: digest) } ?? .digest(digest),
             next: { writer.next() })
         if let list = request.list { mail.stored.append((.list, list)) }
-        // Record events for API mail, because a key can poll for them, and for tagged and tracked mail, which reports need.
+        // Record events for API mail, which a key can poll for, and for tagged, tracked and list mail, which reports count.
         if order.envelope == nil || request.plan != nil || request.list != nil || !request.tags.isEmpty {
             let words = [
                 (request.plan?.opens, "opens"), (request.plan.map { $0.clicksInHTML || $0.clicksInText }, "clicks"),

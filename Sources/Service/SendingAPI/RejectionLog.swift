@@ -11,7 +11,7 @@ struct RejectionLog {
     let api: any MailAPI
     let request: MailAPIRequest
     var user = ""
-    /// Records the refusal under `user`. Nil unless the client has authenticated as that user.
+    /// Records each rejection under `user`. Nil unless the client has authenticated as that user.
     var activity: SenderActivity?
     var messages: [Result<MailRequest, RequestError>] = []
 

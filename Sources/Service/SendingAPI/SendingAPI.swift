@@ -95,7 +95,7 @@ struct SendingAPI: HTTPService {
         }
     }
 
-    /// For a request whose body is not read. A signature cannot be verified then, so only a secret identifies the sender.
+    /// The log for a request whose body is not read. A signature needs the body, so only a secret key can identify the sender.
     private func rejectionLog(for head: MailAPIRequest, _ api: any MailAPI) -> RejectionLog {
         guard case .secret(let secret)? = try? Credentials(head), let key = keys.key(secret: secret),
             key.identifiesSender(at: head.time)

@@ -8,7 +8,7 @@ struct SendingService: HTTPService {
     let sending: SendingAPI
     let cluster: any SendingCluster
 
-    /// The quarantine identifies a client by its API key instead of its IP address, because a retry may come from another host.
+    /// This service with a quarantine guard, which identifies clients by API key, because a retry may come from another host.
     var guarded: some HTTPService {
         QuarantineGuard(self, sending.sender.pipeline.quarantine, stage: "api") { request in
             // Without a valid key the request is rejected anyway.

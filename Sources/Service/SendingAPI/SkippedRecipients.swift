@@ -2,10 +2,10 @@ internal import MailAPI
 internal import Primitives
 
 extension MailSender.Outcome {
-    /// Proxies reject a response whose header exceeds 4 KiB.
+    /// Limits the size of the address list, because proxies reject a response whose header exceeds 4 KiB.
     private static let maximumNamedBytes = 2000
 
-    /// Response headers that name the recipients who get no mail. Most providers' response bodies have no place for them.
+    /// Response headers that list the suppressed recipients, because most providers' response formats have no field for them.
     var skippedRecipients: [(name: String, value: String)] {
         let all = results.flatMap { (try? $0.get().suppressed) ?? [] }
         guard !all.isEmpty else { return [] }

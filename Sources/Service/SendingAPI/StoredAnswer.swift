@@ -2,8 +2,8 @@ internal import FoundationEssentials
 internal import MailAPI
 internal import Primitives
 
-/// The results of a request with an idempotency key, in the form that `StoredResponse` stores. Recipients are left out:
-/// a retry has the same ones.
+/// The results of a request with an idempotency key, in the form that `StoredResponse` stores. Recipients are omitted, because a
+/// retry supplies the same ones.
 enum StoredAnswer {
     private struct One: Codable {
         var taken: AcceptedMail?

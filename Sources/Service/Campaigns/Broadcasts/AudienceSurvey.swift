@@ -5,13 +5,13 @@ internal import Primitives
 internal import SendingAPI
 internal import Templates
 
-/// Checks a broadcast's content for its whole audience. Rendering every message would take as long as sending it, so contacts that the
-/// template treats alike form a group, and one of each group is rendered.
+/// Checks a broadcast's content for its whole audience. Rendering every message would take as long as sending the broadcast, so
+/// contacts that the template treats alike are grouped, and one message per group is rendered.
 struct AudienceSurvey: Sendable {
     private static let maximumGroups = 2000
     private static let timeout = Duration.seconds(10)
     private static let maximumWarnings = 20
-    /// Gmail clips HTML after about 102 kB, and the messages of a group differ by up to `sizeStep`.
+    /// The HTML size that causes a warning. Gmail clips at about 102 kB, and the messages of a group differ by up to `sizeStep`.
     private static let clippedSize = 100_000
     private static let sizeStep = 1000
 
@@ -37,8 +37,8 @@ struct AudienceSurvey: Sendable {
         let size = used.reduce(0) { $0 + $1.value.utf8.count } / Self.sizeStep
         let present = used.map { $0.flag == false ? "!" + $0.name : $0.name } + [String(size)]
         var key = present + used.filter { names[$0.name.lowercased()] == true }.map(\.value)
-        // Values such as dates can be unique per contact. Once half of the groups are used, group new contacts by which
-        // attributes they have, and no longer by their values.
+        // Values such as dates can be unique per contact. Once half of `maximumGroups` exist, group new contacts only by which
+        // attributes they have, not by the values.
         if groups.count >= Self.maximumGroups / 2, groups[key] == nil { key = present }
         if groups.count < Self.maximumGroups || groups[key] != nil { groups[key, default: (contact, 0)].count += 1 }
         contacts += 1

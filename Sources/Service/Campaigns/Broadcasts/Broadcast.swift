@@ -23,7 +23,7 @@ struct Broadcast: Sendable {
         var by: String
     }
 
-    /// Written by the owner of the journal. The journal's cursor, not this copy, decides who gets mail.
+    /// The progress that the journal's owner publishes. It is informational: the journal's cursor decides who gets mail.
     struct Progress: Codable, Equatable, Sendable {
         struct Failure: Codable, Equatable, Sendable {
             /// The contact's id instead of its address, so that erasure need not search here.
@@ -34,7 +34,7 @@ struct Broadcast: Sendable {
         var cursor = BroadcastCursor()
         var inQueue = 0
         var waitingFor: String?
-        /// Whether `waitingFor` needs the operator.
+        /// Whether the obstacle in `waitingFor` needs an operator's action.
         var isBlocked = false
         var failures: [Failure] = []
         /// The time by which every message had been queued and attempted once; nil until then.
@@ -43,21 +43,21 @@ struct Broadcast: Sendable {
 
     /// The journal's owner rewrites even unchanged progress this often, to show that the journal still exists.
     static let heartbeat = Duration.seconds(10)
-    /// How far ahead it can be scheduled.
+    /// How far ahead a broadcast can be scheduled.
     static let longestDelay = Duration.days(90)
     private static let silenceLimit = Duration.minutes(1)
 
-    /// Also the id of its journal.
+    /// The broadcast's id, which is also the id of its journal.
     let id: JournalID
     var definition: Definition
     var progress = Progress()
     /// When `progress` was written.
     var updated: WallTime
-    /// Its journal was opened. Until this is stored, the journal's owner queues nothing (`store.md`, 'Claims').
+    /// Whether the broadcast's journal was opened. The owner queues nothing until this flag is stored (`store.md`, 'Claims').
     var isStarted = false
     var isPaused = false
     var isCancelled = false
-    /// Its journal is closed.
+    /// Whether the broadcast's journal is closed.
     var isFinished = false
     /// The time at which this value was read from the store.
     var now: WallTime
@@ -116,7 +116,7 @@ extension Contact {
 }
 
 extension Contact.Attribute {
-    /// The texts `true` and `false` are Booleans in templates, for `#if`.
+    /// The Boolean value of the text `true` or `false`, so that a template's `#if` can test it; nil for any other text.
     var flag: Bool? { value.utf8.count <= 5 ? Bool(value.lowercased()) : nil }
 }
 

@@ -44,15 +44,15 @@ package struct BroadcastAnswer: Codable, Sendable {
     /// The size of the audience.
     package var contacts: Int
     package var progress: BroadcastCursor
-    /// Its messages that are still in the queue.
+    /// The number of the broadcast's messages that are still in the queue.
     package var inQueue: Int
-    /// Why it makes no progress at present.
+    /// Why the broadcast is making no progress at present.
     package var waitingFor: String?
-    /// The first contacts for whom no message could be queued. Only for a single broadcast.
+    /// The first contacts for whom no message could be queued. Omitted from listings of broadcasts.
     package var failures: [Failure]?
 
     // Only in the response to `POST /api/v1/broadcasts`.
-    /// Those of `contacts` who have unsubscribed so far.
+    /// How many of `contacts` have unsubscribed so far.
     package var unsubscribed: Int?
     /// The template variables for which some contacts have no value.
     package var missing: [String]?
@@ -73,7 +73,7 @@ package struct BroadcastReport: Codable, Sendable {
     package var total: ReportAnswer.Row
     /// The most clicked first.
     package var links: [ReportAnswer.Link]
-    /// When the figures were counted. Those of a broadcast whose events have expired no longer change.
+    /// When the figures were counted. They no longer change once the broadcast's events have expired.
     package var counted: String
 }
 

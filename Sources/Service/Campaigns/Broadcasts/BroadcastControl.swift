@@ -3,7 +3,7 @@ package import NodeServices
 internal import Primitives
 internal import Relay
 
-/// Showing and controlling broadcasts. Commands go into the store, where the journal's owner finds them.
+/// Shows and controls broadcasts. Commands are written to the store, which the owner of the broadcast's journal polls.
 extension CampaignService {
     package func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
         var answer = BroadcastsAnswer(broadcasts: [])

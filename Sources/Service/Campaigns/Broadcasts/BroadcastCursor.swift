@@ -7,12 +7,12 @@ package struct BroadcastCursor: Codable, Hashable, Sendable {
     package var unsubscribed = 0, suppressed = 0, removed = 0
     /// Contacts whose message could not be rendered, or was rejected.
     package var failed = 0
-    /// The index of the next contact for each suspended domain, and under the key `others` for all other domains. Set from the
-    /// first postponed contact until all contacts are processed (`store.md`, 'Broadcasts').
+    /// The next audience index for each postponed (suspended) domain, and under the key `others` for all remaining domains. Nil
+    /// until a contact is postponed, and again once all contacts are processed (`store.md`, 'Broadcasts').
     var passes: [String: Int]?
 
     static let others = ""
-    /// Every message's frame carries the cursor, so it must stay small.
+    /// Limits the size of the cursor, which every message's frame carries.
     static let maximumPasses = 32
 
     /// The number of contacts that are processed.

@@ -20,7 +20,7 @@ package final class BroadcastHost: Sendable {
     private let activity = ActivityBuffer()
     private let sleeper = Sleeper("broadcast-timer")
     private let upkeepSleeper = Sleeper("list-upkeep")
-    /// Nil for a broadcast whose step is in progress.
+    /// The state of each broadcast that this node runs. The value is nil while a step of the broadcast is in progress.
     private let runs = Mutex<[JournalID: BroadcastRun?]>([:])
     private let stalled = Mutex<[Problem]>([])
 
@@ -84,7 +84,7 @@ package final class BroadcastHost: Sendable {
         if hasChanged { wake() }
     }
 
-    /// Returns when its task is cancelled.
+    /// Runs the upkeep of lists and broadcasts until the task is cancelled.
     package func runUpkeep() async {
         var (nextReview, nextReports, lastError) = (Clock.instant(), Clock.instant() + .minutes(1), "")
         while !Task.isCancelled {

@@ -18,7 +18,7 @@ struct RemainingAudience: Sendable {
 
 /// Lists a broadcast's recipients from the message history, and finds the contacts that it did not reach.
 extension CampaignService {
-    /// Far more than the messages that a broadcast makes in one millisecond.
+    /// The page size. It far exceeds the number of messages that a broadcast queues in one millisecond.
     private static let recipientsPerPage = 2000
 
     func recipients(ofBroadcast id: String, before: String?) async throws(ServiceError) -> BroadcastRecipients {

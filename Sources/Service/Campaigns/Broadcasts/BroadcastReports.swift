@@ -25,7 +25,7 @@ struct BroadcastReports {
         return .init(total: answer.total, links: answer.links ?? [], counted: broadcast.now.rfc3339)
     }
 
-    /// Saves each report again once it is older than a quarter of its broadcast's age. Whichever node notices first does so.
+    /// Saves a report again once the saved one is older than a quarter of its broadcast's age. Any node may do this.
     func saveDue() async throws(ServiceError) {
         guard let retention = services.relay.presentConfiguration.history.retention else { return }
         let now = await services.state.time()

@@ -7,12 +7,12 @@ internal import NodeServices
 internal import Primitives
 internal import SendingAPI
 
-/// Sends one broadcast while this node owns its journal. All that another owner needs is in the journal and the store.
+/// Sends one broadcast while this node owns its journal. The state that a new owner needs is in the journal and the store.
 struct BroadcastRun {
     /// The maximum number of messages whose first delivery attempt has not finished.
     private static let window = 500
     private static let batchSize = 100
-    /// Limits the queue, since `window` ignores deferred mail: this many unfinished messages, plus one per four finished ones.
+    /// Limits the queue, as `window` ignores deferred mail. Allows this many unfinished messages, plus one per four finished ones.
     private static let deferredAllowance = 1000
     private static let maximumFailures = 20
     /// How long a broadcast may be missing from the store before it is abandoned: long enough to refill a damaged store.
@@ -33,15 +33,15 @@ struct BroadcastRun {
 
     /// Does the next piece of work. Returns whether the journal has changed.
     mutating func step(_ status: ProducerStatus, at now: WallTime) async throws(ServiceError) -> Bool {
-        // A store that lags could lack a pause, a cancellation or an unsubscribe.
+        // Start only once the store has caught up, or it could lack a pause, a cancellation or an unsubscribe.
         if progress == nil, await !host.relay.isStoreCurrent() { return false }
         guard var broadcast = try await store.find(status.journal, at: now) else {
             return await abandon(status, at: now)
         }
         missingSince = nil
         if !hasAnnouncedStart, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
-            // A retried request cancels a broadcast that lacks the flag `started`. It and this owner each write their flag and
-            // then catch up, so at least one sees the other's flag.
+            // A retried request cancels a broadcast that lacks the flag `started`. The request writes `cancelled` and this owner
+            // writes `started`; each then catches up, so at least one of them sees the other's flag.
             if try await store.setStarted(broadcast.id) == .done {
                 hasAnnouncedStart = await host.relay.catchUpStore()
             }
@@ -93,7 +93,7 @@ struct BroadcastRun {
         await host.relay.produce(.append(status.journal, old: status.cursor, messages, new: cursor)) == .done
     }
 
-    /// Gives up a broadcast that stays missing from the store. That implies damage: it was stored before its journal was opened.
+    /// Abandons a broadcast that stays missing from the store. It was stored before its journal opened, so the store is damaged.
     private mutating func abandon(_ status: ProducerStatus, at now: WallTime) async -> Bool {
         let since = missingSince ?? now
         missingSince = since

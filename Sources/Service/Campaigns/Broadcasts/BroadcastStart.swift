@@ -82,8 +82,8 @@ extension CampaignService {
         return false
     }
 
-    /// Stores the broadcast, then opens its journal. No other code opens a broadcast's journal, so there is at most one, and it
-    /// never exists without the stored broadcast.
+    /// Stores the broadcast, then opens its journal. No other code opens a broadcast's journal, so a broadcast has at most one
+    /// journal, and a journal never exists without its stored broadcast.
     private func start(_ broadcast: Broadcast, _ draft: Draft, isRepeatAllowed: Bool, _ store: BroadcastStore)
         async throws(ServiceError)
     {
@@ -107,7 +107,7 @@ extension CampaignService {
             _ = try? await store.setStarted(broadcast.id)
             return host.wake()
         }
-        // The journal may still open later, so cancel the broadcast. Its owner gets the cancellation even without a majority now.
+        // The journal may still open later, so cancel the broadcast. The cancellation replicates even without a majority now.
         _ = try await store.cancel(broadcast.id)
         let reason = if case .refused(let text) = outcome { text } else { "too few nodes responded" }
         throw ServiceError(

@@ -134,7 +134,7 @@ package struct BroadcastStore: Sendable {
 
     // MARK: Writing
 
-    /// The definition comes first, so that the other entries are cleaned up even if this is interrupted.
+    /// Stores a new broadcast. The definition is written first, so that cleanup can find the other entries after an interruption.
     func create(_ broadcast: Broadcast, _ content: BroadcastContent, audience: [UInt8]) async throws(ServiceError)
         -> RecordOutcome
     {

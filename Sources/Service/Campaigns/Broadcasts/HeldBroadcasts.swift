@@ -3,7 +3,7 @@ package import NodeServices
 internal import Primitives
 
 extension CampaignService {
-    /// Cancels the broadcasts that a sender's holds cover, and returns their ids. They would continue when the holds end.
+    /// Cancels the broadcasts that a sender's holds cover, which would otherwise resume when the holds end. Returns their ids.
     package func cancelBroadcasts(in scopes: [SenderScope], isDryRun: Bool) async throws(ServiceError) -> [String] {
         guard let key = scopes.first?.user else { return [] }
         let ids = try await broadcastStore().unfinished(at: services.state.time())

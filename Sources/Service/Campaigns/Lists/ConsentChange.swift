@@ -20,7 +20,7 @@ struct ConsentChange {
         if hasOptedIn { optIns.insert(subject) }
     }
 
-    /// The caller must wait for a majority afterwards.
+    /// Writes the opt-outs and opt-ins, and counts them in `change`. The caller must wait for a majority afterwards.
     func apply(to store: Unsubscriptions, dryRun: Bool, counting change: inout ContactsChange)
         async throws(DatabaseError)
     {
@@ -31,7 +31,7 @@ struct ConsentChange {
         }
         if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
         let present = try await store.find(subjects.flatMap(scopes))
-        // An export shows an opt-out from all lists as one from this list. Reimporting it must not add a second entry.
+        // An export shows an opt-out from all lists as an opt-out from this list. Reimporting it must not add a second entry.
         let new = optOuts.filter { $1.following(present[$0]) != present[$0] && $1 != present[scopes($0)[1]] }.map {
             (subject: $0, optOut: $1)
         }

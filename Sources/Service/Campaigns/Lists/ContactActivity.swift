@@ -16,7 +16,7 @@ enum ContactActivity: String, CaseIterable {
         allCases.lazy.compactMap { collection.removing(prefix: $0.collection(of: "")) }.first
     }
 
-    /// By contact id.
+    /// The time of each contact's last activity of this kind, by contact id.
     func times(of ids: [String], key: String, in store: Store) async throws(ServiceError) -> [String: WallTime] {
         let entries = try await store.query { file throws(DatabaseError) in
             try file.entries(ids, in: collection(of: key))

@@ -6,9 +6,9 @@ package struct ListAnswer: Codable, Sendable {
     }
 
     package var name: String
-    /// The API key that it belongs to.
+    /// The API key that the list belongs to.
     package var key: String
-    /// Including those who have unsubscribed.
+    /// The number of contacts, including those who have unsubscribed.
     package var contacts: Int
     package var created: String
     package var segments: [Segment]
@@ -68,7 +68,7 @@ package struct SegmentPreview: Codable, Sendable {
     package var filter: String?
     /// `contacts` is the size of the list, and `matched` the size of the segment.
     package var contacts, matched: Int
-    /// Those of `matched` who have unsubscribed.
+    /// How many of `matched` have unsubscribed.
     package var unsubscribed: Int
     package var sample: [ContactAnswer]
     /// Warnings about attribute values that the filter cannot compare.

@@ -19,7 +19,7 @@ extension CampaignService {
         var hasOptedIn = false
     }
 
-    /// One page, or the contact with this address.
+    /// Returns one page of the list's contacts or, if `address` is given, only that contact.
     func contacts(of listName: String, key: String?, address: String?, after: String, limit: Int)
         async throws(ServiceError) -> ContactsAnswer
     {

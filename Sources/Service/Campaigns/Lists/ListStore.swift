@@ -13,7 +13,7 @@ struct ListID: Codable, Hashable, Sendable {
 
     let key: String
     let name: String
-    /// A list that is created again after a removal gets the next number, so the old contacts cannot return.
+    /// A list that is removed and created again gets the next generation number, so its old contacts cannot reappear.
     let generation: Int
 
     var entryKey: String { "\(key)\t\(name)\t\(generation)" }
@@ -50,7 +50,7 @@ struct ListStore: Sendable {
         return newest.values.sorted { ($0.id.key, $0.id.name) < ($1.id.key, $1.id.name) }
     }
 
-    /// Two nodes that create a list at the same time choose the same id.
+    /// The id for a new list. It is deterministic, so two nodes that create the same list concurrently choose the same id.
     func newID(key: String, name: String) async throws(ServiceError) -> ListID {
         let prefix = "\(key)\t\(name)\t"
         let used = try await store.query { file throws(DatabaseError) in
@@ -118,7 +118,7 @@ struct ListStore: Sendable {
 
     /// Adds contacts or merges their attributes, on this node. Counts the result in `change`.
     ///
-    /// - Parameter rows: Each with its index in the request.
+    /// - Parameter rows: The contacts, each with its index in the request.
     func merge(
         _ rows: [(index: Int, contact: Contact, attributes: [Contact.Attribute])], into list: ListID,
         _ change: ContactsChange, dryRun: Bool
@@ -170,7 +170,7 @@ struct ListStore: Sendable {
         }
     }
 
-    /// Nil for a removed contact. An id is absent if this node has never had its contact.
+    /// The contacts by id. A removed contact maps to nil. An id is absent if this node has never had its contact.
     func contacts(_ ids: [String], in list: ListID) async throws(ServiceError) -> [String: Contact?] {
         try await store.query { file throws(DatabaseError) in
             var found: [String: Contact?] = [:]

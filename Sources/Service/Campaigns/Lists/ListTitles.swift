@@ -2,8 +2,8 @@ package import NodeServices
 internal import Primitives
 internal import Store
 
-/// The store collection of lists' public titles, by API key and list name. As with unsubscribes, the contact list need not exist,
-/// because a message can name any list.
+/// The store collection of lists' public titles, by API key and list name. As with unsubscribes, no contact list of that name has
+/// to exist, because a message can name any list.
 private let titles = "list-titles"
 
 extension NodeServices {
@@ -15,7 +15,7 @@ extension NodeServices {
 extension CampaignService {
     private static let maximumTitles = 1000
 
-    /// An empty title removes it.
+    /// Sets a list's public title, or removes the title if `title` is empty.
     func setTitle(_ title: String, of name: String, key: String?) async throws(ServiceError) -> DoneAnswer {
         for (field, text) in [("title", title), ("list", name), ("key", key ?? "")]
         where text.utf8.count > 200 || text.utf8.contains(where: { $0 < 0x20 || $0 == 0x7f }) {

@@ -2,7 +2,7 @@ internal import Contacts
 package import NodeServices
 internal import Primitives
 
-/// Lists and their segments. Every node has all of them, so no other node is asked.
+/// Manages lists and their segments. Every node stores all of them, so requests are answered without asking peers.
 extension CampaignService {
     private static let maximumSegments = 100
 
@@ -118,7 +118,7 @@ extension CampaignService {
         ListStore(store: try await services.requireStore(for: "lists"))
     }
 
-    /// Nil only if the other nodes have no such list either.
+    /// Finds a list by name. Before returning nil, it catches up with the other nodes and looks again.
     func findList(_ name: String, key: String?, _ store: ListStore) async throws(ServiceError) -> (
         id: ListID, created: String
     )? {

@@ -15,9 +15,9 @@ struct Selection: Sendable {
     /// The size of the list.
     private(set) var contacts = 0
     private(set) var matched = 0
-    /// Those of `matched` who have unsubscribed.
+    /// How many of `matched` have unsubscribed.
     private(set) var unsubscribed = 0
-    /// The ids of the matching contacts, one after another; empty unless they were asked for.
+    /// The concatenated ids of the matching contacts; empty unless `keepingIDs` was set.
     private(set) var ids: [UInt8] = []
     /// A sample of the matching contacts that have not unsubscribed.
     private(set) var sample: [Contact] = []

@@ -3,10 +3,10 @@ package import Templates
 /// One version of a template, without its content. It is stored in this form.
 package struct TemplateVersion: Codable, Hashable, Sendable {
     package var name: String
-    /// The API key that it belongs to; nil if all keys share it.
+    /// The API key that the template belongs to; nil if all keys share the template.
     package var key: String?
     package var version: Int
-    /// Other names, such as the ID that it had at a provider.
+    /// Aliases of the template, such as the ID that it had at a provider.
     package var ids: [String]
     /// A label by which requests can select this version, as at Mailgun.
     package var tag: String?

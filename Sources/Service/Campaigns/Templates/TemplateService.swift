@@ -5,7 +5,7 @@ internal import Primitives
 internal import Submission
 internal import Templates
 
-/// Stored templates. Every node has all of them, so no other node is asked.
+/// Manages stored templates. Every node stores all of them, so requests are answered without asking peers.
 package struct TemplateService: Service {
     package let services: NodeServices
     package let caller: Caller
@@ -84,7 +84,7 @@ package struct TemplateService: Service {
             template: version, changed: true, deletedVersions: deleted.map(\.version.version), warnings: warnings)
     }
 
-    /// A broadcast keeps its copy of the template and the layout, so a correction does not reach it.
+    /// Warns about unfinished broadcasts that use the template. Each keeps its own copy, so a new version does not affect it.
     private func outdatedBroadcasts(by new: TemplateVersion, _ templates: TemplateStore) async throws(ServiceError)
         -> [String]
     {
@@ -177,7 +177,7 @@ package struct TemplateService: Service {
         return try await store.content(of: name, version: nil, for: key)
     }
 
-    /// Parsing and rendering can take a second, which other requests must not wait for.
+    /// Runs `work` on its own thread, because parsing and rendering can take a second and must not delay other requests.
     private static func onOwnThread<Value: Sendable>(_ work: @escaping @Sendable () throws(RequestError) -> Value)
         async throws(ServiceError) -> Value
     {

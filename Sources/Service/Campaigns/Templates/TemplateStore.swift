@@ -17,7 +17,7 @@ package struct TemplateStore: Sendable {
     static let versions = "templates"
     private static let contents = "template-contents"
     private static let ids = "template-ids"
-    /// Keys count down from here, so that the newest version comes first.
+    /// A store key contains this number minus the version, so that the newest version sorts first.
     private static let lastVersion = 999_999_999
 
     /// The contents that were used lately, by their store key. A version's content never changes.
@@ -93,7 +93,7 @@ package struct TemplateStore: Sendable {
         return content
     }
 
-    /// Counts removed versions too, so a number is not used again.
+    /// The next version number. Removed versions count too, so that no number is reused.
     func nextVersion(of name: String, owner: String?) async throws(ServiceError) -> Int {
         let prefix = TemplateStore.prefix(owner, name)
         let first = try await store.query { file throws(DatabaseError) in

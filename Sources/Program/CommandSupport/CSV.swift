@@ -12,7 +12,7 @@ package enum CSV {
     }
 
     /// Whether the text starts like a formula. Skips leading white space, as spreadsheets may. Also skips apostrophes, so that a
-    /// field such as `'=1` gets a second one, and keeps its own when an import removes the first.
+    /// field such as `'=1` is escaped too, and still has its own apostrophe after an import removes the added one.
     package static func needsApostrophe(_ text: String) -> Bool {
         text.utf8.first { $0 > 0x20 && $0 != UInt8(ascii: "'") }.map("=+-@".utf8.contains) ?? false
     }

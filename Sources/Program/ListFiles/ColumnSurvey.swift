@@ -6,7 +6,7 @@ struct ColumnSurvey {
 
     let heading: Heading
     private(set) var filled = 0, blank = 0, addresses = 0
-    /// The first distinct values.
+    /// The column's first distinct values, up to `sampleSize` of them.
     private(set) var sample: [String] = []
     private(set) var dates = DateSurvey()
     private var seen: Set<String> = []
@@ -33,7 +33,7 @@ struct ColumnSurvey {
     private var words: Set<String> { Set(sample.map { ConsentRule.word(String($0.prefix(200))) }).subtracting([""]) }
 
     private var isUnrelated: Bool {
-        // Substack's columns about payment and digests.
+        // These columns of a Substack export are about payment and digests, not consent.
         if ["activesubscription", "preferdigests"].contains(heading.name) { return true }
         if Words.otherChannels.hasAny(of: heading.words) {
             return !("mail newsletter" as Words).occurs(in: heading.name)
@@ -43,7 +43,7 @@ struct ColumnSurvey {
             && sample.allSatisfy { $0.utf8.count > 2 && "45".utf8.contains($0.utf8.first ?? 0) }
     }
 
-    /// The rule for a column that is known by its heading, or has only values such as `subscribed` and `unsubscribed`.
+    /// The column's consent rule, inferred from its heading or from values such as `unsubscribed`; nil if neither gives one.
     var consentRule: ConsentRule? {
         guard !isUnrelated else { return nil }
         if let rule = ConsentRule(heading) { return rule }
@@ -56,7 +56,7 @@ struct ColumnSurvey {
 
     /// Whether a column without a `ConsentRule` might still be about consent.
     ///
-    /// - Parameter known: The kinds of the columns that state consent. Beside those, this one may hold just a time or a reason.
+    /// - Parameter known: The kinds of the file's consent columns. If there are any, this column may hold just a time or reason.
     func mayExpressConsent(beside known: [ConsentRule.Kind]) -> Bool {
         let (name, words, isConsentKnown) = (heading.name, Array(words), !known.isEmpty)
         guard !words.isEmpty, !isUnrelated, !hasAddresses else { return false }
@@ -87,7 +87,7 @@ struct ColumnSurvey {
             // Mailchimp leaves OPTIN_TIME empty for subscribers who were imported.
             if name == "optintime" || isConsentKnown && Words.updates.hasAny(of: heading.words) { return false }
             if Words.optInHeadings.has(heading.core) || ["subscribed", "subscription"].contains(heading.core) {
-                // A missing date may mean never subscribed, which a column of opt-outs does not show.
+                // A missing date may mean that the contact never subscribed. Only an opt-in or status column would record that too.
                 return blank > 0 && !known.contains(.optIn) && !known.contains(.status)
             }
         }

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// What a cell says about mailing its contact. The greatest value among a row's cells applies.
+/// What a cell says about whether its contact may be mailed. If a row's cells disagree, the last case in this list wins.
 package enum Consent: Comparable, CaseIterable, Sendable {
     /// Neither an opt-in nor an opt-out. The contact gets mail unless it opted out earlier.
     case unstated
@@ -29,7 +29,7 @@ struct ConsentRule {
     let kind: Kind
     /// What "no" means in an opt-in column.
     private var refusal = Consent.neverSubscribed
-    /// What "active" means. Under a bare `Status` it may describe a customer's account, which is no opt-in.
+    /// What the value "active" means. Under the plain heading `Status` it may describe a customer's account, not an opt-in.
     private var active = Consent.subscribed
     private var blank: Consent? = .unstated
     /// The meanings given with `--value`, keyed by the value as `word` normalises it.
@@ -58,7 +58,7 @@ struct ConsentRule {
 
     /// Adapts the rule to the column's values. A blank cell means no if other cells say yes, but is ambiguous if they say no.
     ///
-    /// - Parameter isAlone: Whether no other column is about consent, so that `given` must be meant for this one.
+    /// - Parameter isAlone: Whether this is the only consent column, so that the `--value` options in `given` must refer to it.
     mutating func adapt(to values: [String], meanings given: [String: Consent], isAlone: Bool) {
         for (word, meaning) in given {
             // A `--value` meant for a status code, such as 1, must not reverse yes and no in a Boolean column.
@@ -127,7 +127,7 @@ struct ConsentRule {
 /// A column's heading, split into words.
 struct Heading {
     let text: String
-    /// In lower case, with only its letters and digits.
+    /// The heading in lower case, with only its letters and digits.
     let name: String
     let words: [String]
     /// `name` without the words that add nothing: `Unsubscribed from all email` becomes `unsubscribed`.

@@ -37,7 +37,7 @@ extension Words {
         désabonné désabonnée désinscrit désinscrite desuscrito disiscritto descadastrado uitgeschreven afgemeld
         """
     static let neverSubscribed: Words = "neversubscribed nonsubscribed notsubscribed"
-    /// `active`, `ended` and `pending` also describe orders and accounts, so they count only under a consent heading.
+    /// The words in `active`, `ended` and `pending` also describe orders and accounts, so they count only in a consent column.
     static let active: Words = """
         active confirmed enabled cold regular premium gifted trialed churning churned unpaid pastdue aktiv actif activo
         attivo ativo actief

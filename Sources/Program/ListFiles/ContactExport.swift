@@ -1,8 +1,8 @@
 internal import CommandSupport
 
-/// A list's contacts as CSV. The header needs the names of all attributes, so the rows wait in memory, as text.
+/// Writes a list's contacts as CSV. The rows are buffered as text, because the header needs the names of all attributes.
 package struct ContactExport {
-    /// It has a space, so no attribute can have this name.
+    /// The heading of the origin column. It contains a space, so it cannot collide with an attribute's name.
     static let originHeading = "unsubscribe origin"
 
     private var names: [String] = []

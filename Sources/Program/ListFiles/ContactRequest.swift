@@ -2,14 +2,14 @@ package import CommandSupport
 internal import Contacts
 package import Primitives
 
-/// A contact as `POST /api/v1/lists/NAME/contacts` takes it.
+/// A contact in the request format of `POST /api/v1/lists/NAME/contacts`.
 package struct ContactRequest {
     let address: String
     var attributes: [(name: String, value: String)]
     var consent = Consent.unstated
     var origin: String
     var time: String?
-    /// Whether a value says no, which withdraws an earlier opt-in.
+    /// Whether one of the contact's values is an explicit no, which withdraws an earlier opt-in.
     package var isRefusal = false
 
     /// - Parameter withOrigin: False for nodes before 0.3.0, which reject `origin` and `optIn`.

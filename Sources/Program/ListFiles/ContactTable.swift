@@ -10,7 +10,7 @@ package struct ContactTable: Sendable {
         let range: Range<Int>
     }
 
-    /// Sorted by id, the order in which nodes store them fastest. Duplicates keep the order of the file.
+    /// The rows sorted by id, because nodes store them fastest in that order. Rows with the same id keep their order in the file.
     package private(set) var rows: [Row] = []
     private var json: [UInt8] = []
     package private(set) var refused: [(line: Int, text: String)] = []
@@ -83,7 +83,7 @@ package struct ContactTable: Sendable {
         for case (let name?, let value) in zip(names, row.cells) where !value.isEmpty {
             contact.attributes.append((name, value))
         }
-        // Checked here, because one huge row would fail its whole request.
+        // Check the size before sending, because one oversized row would make the node reject its whole request.
         guard contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count }) <= Contact.maximumSize
         else {
             let note = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOut : ""

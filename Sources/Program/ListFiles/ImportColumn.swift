@@ -12,14 +12,14 @@ struct ImportColumn {
     let survey: ColumnSurvey
     private(set) var field: ImportFile.Field?
     private(set) var rule: ConsentRule?
-    /// Whether contacts keep the column's values.
+    /// Whether the column's values are stored as an attribute of the contacts.
     private(set) var isAttribute = false
     private var given: ImportOptions.Use?
     private var isDate = false
-    /// Whether the column seems to be about consent, but is an attribute in Baton's own export.
+    /// Whether the column looks like consent but is read as text, because Baton's own export has consent in `unsubscribed`.
     private var isSuperseded = false
     private var order: WrittenDate.Order?
-    /// The consent of the sampled values, which saves parsing each cell.
+    /// Caches the consent of each sampled value, so that not every cell has to be parsed.
     private var known: [String: Consent] = [:]
     private var counts: [String: Int] = [:]
 

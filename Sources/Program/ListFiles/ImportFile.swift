@@ -15,13 +15,13 @@ package struct ImportFile {
         package let line: Int
         /// Why the row must be skipped.
         package fileprivate(set) var defect: String?
-        /// Nil if the file has no column about consent.
+        /// The row's consent; nil if the file has no consent column.
         package fileprivate(set) var consent: Consent?
-        /// Times are in RFC 3339, and `at` is absent if it is unreadable.
+        /// The values of the columns with a fixed meaning. Times are in RFC 3339 format, and an unreadable `at` is omitted.
         package fileprivate(set) var fields: [Field: String] = [:]
-        /// Dates are in ISO 8601.
+        /// All cells of the row, with dates converted to ISO 8601.
         var cells: [String]
-        /// Whether a cell says no, which withdraws an earlier opt-in.
+        /// Whether one of the row's cells is an explicit no, which withdraws an earlier opt-in.
         var isRefusal = false
 
         package var address: String { fields[.address] ?? "" }
@@ -29,7 +29,7 @@ package struct ImportFile {
         package var origin: String { consent == .neverSubscribed ? "never-subscribed" : fields[.origin] ?? "import" }
     }
 
-    /// How a column is read, for the user.
+    /// Describes to the operator how a column is interpreted.
     package struct Mapping: Codable, Sendable {
         package var heading, use: String
         /// The number of cells that are not empty.
@@ -119,7 +119,7 @@ package struct ImportFile {
         columns.contains { $0.rule != nil } || Words.leavingStems.occurs(in: Heading(optOutTitle?.text ?? "").name)
     }
 
-    /// Looks for an opt-out in a row with too many or too few cells, which may be shifted by that difference.
+    /// Looks for an opt-out in a row with too many or too few cells, both in each consent column and shifted by the difference.
     private func hasOptOut(misaligned cells: [String]) -> Bool {
         guard cells.contains(where: SeparatedTable.isAddress) else { return false }
         return Words.unsubscribed.hasAny(of: cells.map(ConsentRule.word))

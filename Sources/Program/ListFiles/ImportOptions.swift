@@ -45,7 +45,7 @@ package struct ImportOptions {
         if let dateOrder, self.dateOrder == nil { throw failure("date-order", "dmy, mdy or ymd", dateOrder) }
     }
 
-    /// The option that gives a column this use, ready for the shell.
+    /// The `--column` option that assigns `use` to the column, quoted for the shell.
     package static func hint(_ heading: String, _ use: String) -> String {
         "--column " + "\(heading.prefix(200))=\(use)".shellQuoted
     }

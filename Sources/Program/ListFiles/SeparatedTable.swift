@@ -40,7 +40,7 @@ package struct SeparatedTable {
     private static let maximumColumns = 2000
 
     /// - Parameter batch: The number of rows to read at a time.
-    /// - Parameter hasAddresses: Whether the rows have mail addresses. The header is then also recognised by preceding them.
+    /// - Parameter hasAddresses: Whether the rows have mail addresses. If so, a row that precedes them may also be the header.
     package init(
         _ bytes: [UInt8], encoding: String? = nil, batch: Int = .max, hasAddresses: Bool = false,
         isHeader: ([String]) -> Bool
@@ -189,7 +189,7 @@ package struct SeparatedTable {
                 field.append(byte)
                 index += 1
             case 0x22 where isQuoted:
-                // Text follows this quote, so it opens a field in a later row. Report the earlier quote as unclosed.
+                // A quote followed by text on a later line probably opens another field, so report the earlier quote as unclosed.
                 if line > quotedSince, !isEnd(index), text[index] != 0x20 { return (rows, begun) }
                 isQuoted = false
             case 0x22 where field.isEmpty && beginsQuotation(index): (isQuoted, quotedSince) = (true, line)

@@ -1,9 +1,9 @@
 internal import Contacts
 
-/// The contacts of a list whose attributes show an opt-in. If one of them now says no, that is stored as an unsubscribe, because
-/// reimporting the older file would undo a never-subscribed state.
+/// The contacts of a list whose attributes show an opt-in. An explicit no from such a contact is stored as an unsubscribe and not
+/// as never-subscribed, because reimporting an older file with the opt-in would undo a never-subscribed state.
 package struct Subscribers {
-    /// By the attribute's name in lower case; nil for one that is not about consent.
+    /// The consent rule of each attribute, by its name in lower case; nil for an attribute that is not about consent.
     private var rules: [String: ConsentRule?] = [:]
     private var ids: Set<String> = []
 

@@ -60,7 +60,7 @@ package enum TextEncoding {
         return even * 4 > beginning.count && odd == 0 ? false : nil
     }
 
-    /// Decodes Windows-1252. Its accents are isolated, so three non-ASCII bytes in a row suggest another alphabet or broken UTF-8.
+    /// Decodes Windows-1252. Accented letters rarely adjoin, so three non-ASCII bytes in a row suggest another encoding.
     private static func windows1252(_ bytes: [UInt8]) throws(Unknown) -> (text: [UInt8], warning: String?) {
         var (lines, words) = ([[UInt8]](), [String]())
         for line in bytes.split(separator: 0x0a, omittingEmptySubsequences: false) {

@@ -140,7 +140,7 @@ struct DateSurvey {
         (ambiguous, hasOnlyDots) = (ambiguous ?? (line, text), hasOnlyDots && date.hasDots)
     }
 
-    /// Nil if no date needs an order.
+    /// The order of day, month and year in the column's dates; nil if no date depends on it. Throws if the order is ambiguous.
     func order(given: WrittenDate.Order?, heading: String) throws(SeparatedTable.Malformed) -> WrittenDate.Order? {
         func failure(_ cell: Cell, _ text: String) -> SeparatedTable.Malformed {
             .init(

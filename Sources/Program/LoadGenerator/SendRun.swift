@@ -106,7 +106,7 @@ final class SendRun {
         isWakeSet = true
         loop.after(.nanoseconds(max(0, time - loop.now))) { [self] in
             isWakeSet = false
-            // The session that has been idle longest wakes first, so that all sessions share the work.
+            // Wake the session that has been idle longest first, so that all sessions share the work.
             let woken = idleSessions.prefix(options.rate == nil ? idleSessions.count : 1)
             idleSessions.removeFirst(woken.count)
             for session in woken where !session.isClosed {

@@ -25,7 +25,7 @@ final class SendSession: BufferedSocket {
     /// `opening` is the transaction that is sending its envelope; `finishing` awaits the reply to its final dot.
     private var opening: Transaction?
     private var finishing: Transaction?
-    /// Without pipelining, the commands that wait for the reply to the previous one.
+    /// The commands that must wait for the reply to the previous command; used only without pipelining.
     private var held: [(String, Awaited)] = []
     private var pipelines = false
     private var pipelinesAhead = false
@@ -109,7 +109,7 @@ final class SendSession: BufferedSocket {
                 return abandon(SendSession.text(line))
             }
             startTLS(context)
-            // The earlier EHLO no longer counts (RFC 3207 §4.2).
+            // After STARTTLS, the client must discard the earlier EHLO reply and send EHLO again (RFC 3207 §4.2).
             return command("EHLO \(run.options.helo)", .ehlo)
         case .login:
             guard isPositive else { return abandon(SendSession.text(line)) }

@@ -6,7 +6,7 @@ struct SendStatistics {
     var refusals: [Int: Int] = [:]
     var interrupted = 0
     var unanswered = 0
-    /// Messages that ended without a 250 and without a final dot sent.
+    /// The number of messages that were certainly not accepted: rejected, interrupted, or given up.
     var unsent = 0
     var lostConnections = 0
     var lastLoss = ""

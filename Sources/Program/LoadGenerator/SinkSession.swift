@@ -12,7 +12,7 @@ final class SinkSession: BufferedSocket {
     private var sender: [UInt8] = []
     private var recipients: [UInt8] = []
     private var recipientCount = 0
-    /// The connection closes once its output is sent. Further input is ignored, as it is with `isSilent`.
+    /// Whether to close the connection once its output is sent. Further input is ignored, as it is with `isSilent`.
     private var isClosing = false
     private var isSilent = false
     /// A `lose` rule has triggered: the message is recorded, but gets no reply.

@@ -23,7 +23,7 @@ struct TestMail {
         for _ in 0..<TestMail.variants { bodies.append(TestMail.body(size: size, &random)) }
     }
 
-    /// `a%n@example.com` → `a17@example.com`.
+    /// Replaces `%n` with the number: `a%n@example.com` becomes `a17@example.com`.
     static func filled(_ pattern: String, _ number: Int) -> String {
         pattern.replacing(bytes: "%n", with: String(number))
     }
@@ -64,9 +64,9 @@ struct TestMail {
         return (checksum.value, size)
     }
 
-    /// Printable lines in wire form; one in twenty begins with a stuffed dot.
+    /// Generates dot-stuffed lines of printable characters. About one line in twenty begins with a dot.
     private static func body(size: Int, _ random: inout SeededRandom) -> [UInt8] {
-        // About 300 bytes go to the header and the last line.
+        // Reserve about 300 bytes for the header and the last line.
         let wanted = max(0, size - 300)
         var bytes: [UInt8] = []
         bytes.reserveCapacity(wanted + 80)

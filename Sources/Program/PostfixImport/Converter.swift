@@ -80,7 +80,7 @@ final class Converter {
 
     private(set) lazy var relayDomains: [String] = domains(in: "relay_domains").filter { !localDomains.contains($0) }
 
-    /// Reads a list of names, files and tables, up to the first exclusion.
+    /// Reads the domains of a parameter that lists names, files and tables. Stops at the first exclusion (`!`).
     private func domains(in parameter: String) -> [String] {
         let items = main[parameter].words.flatMap { word -> [String] in
             do throws(ImportFailure) {

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// Turns header_checks(5) into `rewrite` rules. Each has `continue`, so that later rules apply too.
 struct HeaderChecks {
-    /// Messages have each of these fields once, so a PREPEND on one of them is the Postfix idiom for adding a field to all mail.
+    /// Fields that each message has once. A PREPEND on one of them is the Postfix idiom for adding a field to all mail.
     private static let usualFields = ["from", "to", "subject", "date", "message-id", "content-type", "mime-version"]
 
     private let converter: Converter
@@ -79,7 +79,7 @@ extension LookupTable.Entry {
         key.split(atFirst: ":").map { ($0.before.removing(prefix: "*") ?? $0.before, $0.after.trimmed) } ?? (key, "*")
     }
 
-    /// Postfix applies only the first line that matches a field, but Baton would apply both.
+    /// Whether both entries can match the same field. Postfix applies only the first that matches, but Baton would apply both.
     fileprivate func competes(with other: Self) -> Bool {
         func overlap(_ first: String, _ second: String) -> Bool {
             Glob(first).matches(second.utf8) || Glob(second).matches(first.utf8)

@@ -58,8 +58,8 @@ extension Converter {
         return members
     }
 
-    /// Admits the clients that may send only to `relay_domains`. `recipients.allow` applies to everyone, so this is
-    /// possible only if no client may send elsewhere.
+    /// Converts access for the clients that may send only to `relay_domains`. `recipients.allow` applies to all
+    /// clients, so the conversion is possible only if no client may send to other domains.
     private func limitToRelayDomains(_ listeners: inout [Listener]) {
         let domains = relayDomains.flatMap { patterns(ofDomain: $0, feature: "relay_domains") }.map(\.domainPart)
         let isPossible =
@@ -168,7 +168,7 @@ extension Converter {
         }
     }
 
-    /// A listener's TLS settings; nil if it requires TLS and that cannot be set up.
+    /// A listener's TLS settings; nil if the listener requires TLS but TLS cannot be set up.
     private func tls(_ parameters: Parameters, of service: String) -> [Setting]? {
         let (level, isImplicit) = (parameters.tlsLevel(of: "smtpd"), parameters.isOn("smtpd_tls_wrappermode"))
         guard level != "none" || isImplicit else { return [] }

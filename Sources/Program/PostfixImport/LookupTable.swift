@@ -14,7 +14,7 @@ package struct LookupTable {
         /// Whether the entry is from a cidr table, the only type in which a key such as `10.0.0.0/8` matches.
         var isNetwork = false
 
-        /// The first word of the value, in an access table. Only white space ends it: `OK, reject` is not `OK`.
+        /// The action of an access table entry: the first word of the value. Only white space ends it, so `OK, reject` is not `OK`.
         var action: String { value.prefix { !$0.isWhitespace }.uppercased() }
     }
 
@@ -167,7 +167,7 @@ extension Converter {
         case _ where Self.indexedTypes.contains(type): break
         default: throw ImportFailure("Baton cannot read tables of this type")
         }
-        // Postfix uses the compiled table, so that is converted, even if its source file was edited later.
+        // Convert the compiled table, because Postfix uses it even if the source file was edited later.
         let compiled: LookupTable
         do {
             let listing = try postfix.run("postmap", ["-s", "\(type):\(postfix.locate(source))"]).output

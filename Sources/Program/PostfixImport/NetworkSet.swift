@@ -143,7 +143,7 @@ package struct NetworkSet {
         return result
     }
 
-    /// Its cost depends only on the size of `other`, so a loop should pass the smaller set.
+    /// The running time depends only on the size of `other`, so callers in a loop should pass the smaller set as `other`.
     package func union(_ other: NetworkSet) -> NetworkSet { other.blocks.reduce(into: self) { $0.insert($1) } }
 
     package func intersection(_ other: NetworkSet) -> NetworkSet {

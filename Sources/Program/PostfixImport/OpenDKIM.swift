@@ -24,7 +24,7 @@ struct OpenDKIM {
         guard let path = paths.first(where: { (try? converter.postfix.read($0)) != nil }) else { return nil }
         include(path, depth: 0)
         guard settings["mode"]?.contains("s") != false else { return nil }
-        // A socket's port or file name identifies the milter; Postfix may see the file from a chroot.
+        // Identify the milter by its socket's port or file name. The directory may differ, because Postfix may run in a chroot.
         let socket = settings["socket"]?.localPart.split(whereSeparator: ":/".contains).last ?? "opendkim.sock"
         for name in names where converter.main.peek(name).words.allSatisfy({ $0.hasSuffix(socket) }) {
             converter.main.cover(name, "milter_default_action", "milter_protocol")

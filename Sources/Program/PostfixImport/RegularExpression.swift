@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// The regular expressions that have an equivalent in patterns with `*`: literals, anchors, `.*`, and groups of alternatives.
+/// Converts regular expressions to patterns with `*`. Supports literals, anchors, `.*`, and groups of alternatives.
 package enum RegularExpression {
     package struct Alternative: Hashable {
         /// A pattern with `*`, in lower case.

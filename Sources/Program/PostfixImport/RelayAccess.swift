@@ -4,14 +4,14 @@ internal import Routing
 
 /// The clients that one Postfix listener lets relay without a login.
 ///
-/// The result may be too small but never too large: at a rule that cannot be evaluated and that might reject a client, all
-/// clients that are still undecided are left out.
+/// The result may omit such clients, but never includes others. If a rule cannot be evaluated and might reject a
+/// client, all clients that no earlier rule has permitted are omitted.
 struct RelayAccess {
     private static let stages = ["client", "helo", "sender", "relay", "recipient", "data", "end_of_data"]
     private static let rejections: Set = [
         "reject", "defer", "defer_if_permit", "reject_unauth_destination", "defer_unauth_destination",
     ]
-    /// Restrictions that check the form of a command or address, or a login, and not which client sends it.
+    /// Restrictions that check the syntax of a command, an address or a login, and do not depend on which client connects.
     private static let formalChecks = [
         "reject_non_fqdn_*", "reject_invalid_*", "reject_unknown_sender_domain", "reject_unknown_recipient_domain",
         "reject_unlisted_*", "reject_unauth_pipelining", "reject_multi_recipient_bounce",
@@ -74,7 +74,7 @@ struct RelayAccess {
         }
     }
 
-    /// The clients that pass one list of restrictions, whatever they send.
+    /// Returns the clients that pass one list of restrictions regardless of their sender and recipients.
     private mutating func evaluate(_ words: [String], _ name: String) -> NetworkSet {
         var (permitted, undecided) = (NetworkSet(), NetworkSet.all)
         var rest = words[...]
@@ -198,7 +198,7 @@ struct RelayAccess {
             converter.note(entry.origin, "not converted to \(isSender ? "smtp.senderDomains" : "recipients.allow")")
             return []
         }
-        // Baton has only one sender list and one recipient list for all listeners, so a second, different table fails.
+        // Baton has one sender list and one recipient list for all listeners, so a second, different table cannot be converted.
         let earlier = isSender ? converter.senderDomains : converter.allowedRecipients
         guard !patterns.isEmpty, earlier == nil || earlier == patterns else { return false }
         if isSender {

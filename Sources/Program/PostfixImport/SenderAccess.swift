@@ -28,7 +28,7 @@ extension Converter {
         return true
     }
 
-    /// The ranks follow Postfix's search order: the address, the domain, its parents, and then `user@`.
+    /// The patterns for an entry, ranked in Postfix's search order: the address, the domain, its parents, and then `user@`.
     private func senderPatterns(_ entry: LookupTable.Entry) -> [(rank: Int, pattern: String)]? {
         let key = entry.key
         var found: [(rank: Int, pattern: String)] = []

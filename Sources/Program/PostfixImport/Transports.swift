@@ -43,7 +43,7 @@ final class Transports {
         }
         let patterns = (transportMap.rules + relayDomains.rules).map(\.pattern)
             .filter { command(of: hop(to: $0.sample, from: "*".sample)) == "smtp" }
-        // The list must not be empty, so a reserved domain stands in and permits no real recipient.
+        // An empty list would allow everyone, so use a reserved domain, which matches no real recipient.
         return patterns.isEmpty ? ["nobody.invalid"] : patterns.map { $0.removing(prefix: "*@") ?? $0 }
     }
 
@@ -72,7 +72,7 @@ final class Transports {
         converter.services.first { $0.name == hop.transport && $0.type == "unix" }
     }
 
-    /// Postfix defers mail for a transport that master.cf lacks, so `error` and `discard` stop mail without an entry too.
+    /// The transport's program. `error` and `discard` count as `retry` if master.cf lacks them, because Postfix then defers.
     private func command(of hop: Hop) -> String {
         service(of: hop)?.command ?? (["error", "discard", "retry"].contains(hop.transport) ? "retry" : "")
     }
@@ -239,7 +239,7 @@ extension Converter {
         return AddressMap(ranked.sorted { $0.rank < $1.rank }.map(\.rule))
     }
 
-    /// `parent_domain_matches_subdomains` decides whether `example.com` or `.example.com` stands for the subdomains.
+    /// The patterns for a domain key. `parent_domain_matches_subdomains` decides whether `a.com` or `.a.com` matches subdomains.
     func patterns(ofDomain key: String, feature: String) -> [String] {
         guard isDomainName(key.removing(prefix: ".") ?? key) else { return [] }
         if key.hasPrefix(bytes: ".") { return matchesSubdomains(feature) ? [] : ["*@*" + key] }

@@ -179,7 +179,7 @@ final class Upstreams {
         parameters.isOn("smtp_sasl_auth_enable") ? converter.table("smtp_sasl_password_maps", of: parameters) : nil
     }
 
-    /// Postfix looks up the sender, then the host, and then the next hop as it is written.
+    /// The user and password for a next hop. Like Postfix, looks up the sender, then the host, and then the next hop as written.
     private func credentials(_ parameters: Parameters, host: String, nexthop: String, sender: String) -> (
         String, String
     )? {

@@ -2,7 +2,7 @@ package import CommandSupport
 internal import Platform
 internal import SMTP
 
-/// An aliases(5) file: `root: ann@example.com, bob`. Baton is a relay, so it delivers to no program or file.
+/// An aliases(5) file: `root: ann@example.com, bob`. Baton is a relay, so it does not deliver to programs or files.
 package struct SendmailAliases {
     /// This typealias exists because the compiler reports an import as unused if only a closure's `throws` names its type.
     package typealias ReadError = CommandFailure
@@ -54,7 +54,7 @@ package struct SendmailAliases {
         return String(decoding: parsed.localPart, as: UTF8.self)
     }
 
-    /// Every alias and included file is expanded once, so loops end.
+    /// Expands an address recursively. Each alias and included file is expanded only once, so alias loops terminate.
     package func expand(_ address: String, readFile: (String) throws(ReadError) -> String) -> Expansion {
         var result = Expansion()
         var seen: Set<Target> = []

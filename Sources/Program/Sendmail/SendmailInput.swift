@@ -4,7 +4,7 @@ internal import Glibc
 
 /// Standard input as lines of bytes.
 struct SendmailInput {
-    /// In bytes. No node accepts more (`smtp.maximumMessageSize`).
+    /// The size limit in bytes. `smtp.maximumMessageSize` cannot be higher, so no node accepts a larger message.
     static let maximumMessage = 1 << 30
 
     /// Bytes read since the last message. They are limited, so that endless input cannot exhaust memory.
@@ -43,8 +43,8 @@ struct SendmailInput {
         return text
     }
 
-    /// Reads and unstuffs what follows DATA. Only a dot between two `lineEnd`s ends it, so that a bare LF in a user's
-    /// text cannot smuggle commands.
+    /// Reads the message after DATA and removes dot-stuffing. Only a dot between two `lineEnd`s ends the message, so
+    /// that a bare LF in a user's text cannot smuggle commands.
     mutating func data(lineEnd: [UInt8]) throws(CommandFailure) -> [UInt8] {
         defer { consumed = 0 }
         var text: [UInt8] = []

@@ -5,13 +5,13 @@ internal import SMTP
 
 /// A message with its envelope, on its way to a server or in the spool.
 struct SendmailLetter: Codable, Equatable {
-    /// Empty is the null reverse-path.
+    /// The envelope sender; empty for the null reverse-path.
     var sender: String
     var recipients: [String]
     var notify: UInt8?
     var returned: UInt8?
     var envelopeID: String?
-    /// Set on a message that waits for the operator.
+    /// Why the message is held for the operator; nil if it is not held.
     var holdReason: String?
     /// The dot-stuffed message without its final dot. In a spool file it follows the envelope's line.
     var content: [UInt8] = []
@@ -40,7 +40,7 @@ extension SendmailLetter {
 
     var recipientOptions: RecipientOptions { RecipientOptions(notify: notify.map { .init(rawValue: $0) }) }
 
-    /// A transaction for some of its recipients, whose syntax has been checked.
+    /// Builds an SMTP transaction for the given recipients. The caller must have checked their syntax.
     func request(id: UInt64, to recipients: [String]) -> TransactionRequest {
         var options = EnvelopeOptions()
         options.returned = returned.flatMap(EnvelopeOptions.Returned.init)

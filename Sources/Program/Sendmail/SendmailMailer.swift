@@ -78,8 +78,8 @@ struct SendmailMailer {
         return outcome
     }
 
-    /// Offers the waiting recipients to each server in turn. A server that was silent after the final dot may have the
-    /// message; the nodes recognize the second copy.
+    /// Offers the waiting recipients to each server in turn. A server that did not reply to the final dot may have
+    /// accepted the message, but the nodes recognize a second submission as a duplicate.
     func deliver(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome) {
         outcome.validate(sender: letter.sender)
         var isReachable = outcome.waiting.isEmpty
@@ -101,7 +101,7 @@ struct SendmailMailer {
         outcome.isUnreachable = !isReachable
     }
 
-    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unsettled` lists those left.
+    /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unsettled` lists the unhandled ones.
     func settle(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime) throws(CommandFailure) {
         var rest = letter
         if !outcome.waiting.isEmpty {
@@ -113,7 +113,7 @@ struct SendmailMailer {
         (rest.recipients, rest.holdReason) = (outcome.rejected.map(\.address), first.reply.description)
         // Store the held message before bouncing it; otherwise a full spool would cause a bounce on every attempt.
         var name = outcome.accepted == 0 ? try spool.add(rest) : nil
-        // The sender of a held message has had a bounce already.
+        // Do not bounce a message that was already held, because its sender has been notified before.
         let isReturned = letter.holdReason == nil && bounce(letter, &outcome, arrival: arrival)
         if name == nil, !isReturned { name = try spool.add(rest) }
         if let name { outcome.notes.append(Self.note(heldAs: name)) }

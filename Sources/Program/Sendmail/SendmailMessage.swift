@@ -3,9 +3,9 @@ internal import SMTP
 
 /// A program's message, repaired and prepared for submission.
 struct SendmailMessage {
-    /// Dot-stuffed, without the final dot.
+    /// The dot-stuffed message, without the final dot.
     let content: [UInt8]
-    /// From `To`, `Cc` and `Bcc`, or from their `Resent-` forms if the message has any (RFC 5322 §3.6.6).
+    /// The addresses in `To`, `Cc` and `Bcc`, or in their `Resent-` forms if the message has any (RFC 5322 §3.6.6).
     let recipients: [String]
 
     private static let recipientFields = ["to", "cc", "bcc"]

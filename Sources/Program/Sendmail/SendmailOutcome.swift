@@ -27,7 +27,7 @@ struct SendmailOutcome {
     /// The recipients that were neither accepted nor spooled.
     var unsettled: [String] { (isSpooled ? [] : waiting) + rejected.map(\.address) }
 
-    /// Zero if any recipient was accepted or is waiting, because a caller that retries would send duplicates.
+    /// The exit status. It is 0 if any recipient was accepted or is waiting, because a caller that retried would send duplicates.
     var exitStatus: Int32 {
         guard accepted == 0, waiting.isEmpty, !rejected.isEmpty else { return 0 }
         return hasMalformedAddress ? EX_DATAERR : EX_UNAVAILABLE

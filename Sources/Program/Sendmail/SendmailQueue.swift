@@ -79,7 +79,7 @@ extension SendmailMailer {
         do {
             try settle(letter, &outcome, arrival: entry.arrival)
         } catch {
-            // Drop the settled recipients in place, or each queue run would resend to them while the disk is full.
+            // Remove settled recipients from the file in place, or each queue run would resend to them while the disk is full.
             try spool.narrow(entry, to: outcome.unsettled)
             throw error
         }

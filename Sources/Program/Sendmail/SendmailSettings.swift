@@ -7,10 +7,10 @@ internal import SMTP
 
 /// `/etc/baton-sendmail.conf`: one key and its value per line.
 struct SendmailSettings {
-    /// Tried in order.
+    /// The servers to submit to, in the order in which they are tried.
     private(set) var servers: [HostPort] = []
     private(set) var spool = "/var/spool/baton"
-    /// Qualifies addresses that have no domain.
+    /// The domain that is appended to addresses without one.
     private(set) var domain = ""
     private(set) var aliasesFile = "/etc/aliases"
     private(set) var aliases = SendmailAliases()

@@ -63,7 +63,7 @@ struct SendmailSpool {
         get throws(FileError) { try directoryEntries(directory).filter { !$0.hasPrefix(".") }.sorted() }
     }
 
-    /// Opens and locks a message; nil when another process has it or it is gone. Links are refused: any user can create one.
+    /// Opens and locks a message; nil if it is gone or another process has the lock. Refuses links, which any user can create.
     func open(_ name: String) -> Entry? {
         let descriptor = Glibc.open("\(directory)/\(name)", O_RDWR | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)
         guard descriptor >= 0 else { return nil }

@@ -87,7 +87,7 @@ private func waitForTheEnd(_ files: ConfigurationFiles, _ runner: NodeRunner, _ 
     let loop = runner.loop
     let handle = runner.handle
     await files.start { try await activate($0, isCheck: $1, handle, servers) }
-    // Report readiness without waiting for a majority, which a cluster's first node lacks until the next one starts.
+    // Report readiness without waiting for a majority, because a cluster's first node has none until a second node starts.
     ServiceManager.notify("READY=1")
     let (stream, continuation) = AsyncStream<Int32>.makeStream()
     let watcher = loop.spawn { loop in

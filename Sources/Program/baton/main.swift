@@ -11,7 +11,7 @@ SystemAuthorities.export()
 // signals.
 if CommandLine.arguments.dropFirst().first == "serve" {
     Signals.block()
-    // If jemalloc cannot start its background thread, it only returns unused memory later.
+    // Ignore a failure: without its background thread, jemalloc merely takes longer to release unused memory.
     _ = baton_purge_in_background()
 }
 // Writing to a closed pipe or connection must fail with an error, not kill the process.

@@ -14,9 +14,9 @@ enum BackupFile {
         var body: [UInt8]
     }
 
-    /// "Btnb", in SQLite's `application_id`.
+    /// The bytes "Btnb", stored in SQLite's `application_id`.
     static let applicationID: UInt32 = 0x4274_6e62
-    /// In SQLite's `user_version`.
+    /// The version of the backup format, stored in SQLite's `user_version`.
     static let version: UInt32 = 1
 
     static let schema = """

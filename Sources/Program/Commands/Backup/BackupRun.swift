@@ -27,9 +27,9 @@ struct BackupRun {
         (manifest, queueEnd) = (start.manifest, start.queueEnd)
     }
 
-    /// The order matters. The history is saved after the queue, so that it covers every saved message. The store is saved after
-    /// the records, because suppressions move from records to the store. Erasures are saved after the history, so that one made
-    /// during the backup applies to the saved rows.
+    /// The order matters. The history is saved after the queue, so that it covers every saved message. The store is
+    /// saved after the records, because suppressions move from records to the store. Erasures are saved after the
+    /// history, so that an erasure during the backup applies to the saved rows.
     mutating func run() throws {
         if request.queue == true { manifest.contents.messages = try saveQueue(through: queueEnd) }
         try saveRecords()
@@ -60,7 +60,7 @@ struct BackupRun {
         return try repeatingAfterTimeout { try client.ask("GET", "/api/v1/backup/\(part)?\(items)") }
     }
 
-    /// Splits a list that is too long for one part.
+    /// Saves the items as one part, or as several parts if they are too large for one.
     func save<Item: Encodable>(_ kind: BackupPartKind, day: Int? = nil, _ items: [Item]) throws {
         let body = try JSONText.bytes(items)
         guard body.count > BackupRun.partBytes, items.count > 1 else {

@@ -3,11 +3,11 @@ internal import EventLoop
 internal import Glibc
 internal import Primitives
 
-/// Saves the queue in ranges of ids. Journals change owners and messages finish meanwhile, so a range is listed again until
-/// every journal had an owner and every listed message is saved.
+/// Saves the queue in ranges of ids. During the backup, journals change owners and messages finish, so each range is
+/// listed repeatedly until every journal has an owner and every listed message is saved.
 extension BackupRun {
     private static let idsPerRequest = 100
-    /// How long a range with gaps is retried: long enough for a takeover.
+    /// How long to retry a range that has unreadable messages or ownerless journals. This is long enough for a takeover.
     private static let patience = Duration.seconds(20)
 
     private struct Listing {

@@ -6,8 +6,8 @@ internal import Primitives
 
 /// Sends the parts of a backup to one node.
 struct RestoreRun {
-    /// Erasures come first, because they apply to all later parts. Messages are restored before the rules that could reject them,
-    /// and before the history, from which the unfinished rows of requeued messages are removed.
+    /// Erasures come first, because they apply to all later parts. Messages precede the rules, which could reject them.
+    /// They also precede the history, because the restore omits the unfinished history rows of requeued messages.
     private static let order: [[BackupPartKind]] = [
         [.erasures], [.messages], [.store, .records], [.rows, .totals], [.audit, .auditedMessages],
     ]
@@ -17,7 +17,7 @@ struct RestoreRun {
     private(set) var counts = RestoreCounts()
     /// Messages that the node rejected.
     private(set) var failed = 0
-    /// The former ids of the restored messages. The size limit of the queue bounds it.
+    /// The ids that the restored messages had in the backup. The queue's size limit bounds this set.
     private var requeued: Set<ULID> = []
     private var daysLackingRows: Set<Int?> = []
 

@@ -107,7 +107,7 @@ private func states(_ answer: ConfigurationAnswer) -> [String] {
 }
 
 extension AdminClient {
-    /// Outlasts both rounds of a change with large files.
+    /// This client with a timeout that is long enough to validate and then apply a change with large files on all nodes.
     fileprivate var patient: AdminClient {
         var client = self
         client.timeout = .minutes(10)

@@ -41,7 +41,7 @@ struct StatusText {
             .map { cut(printable("HISTORY  \($0)"), TextTable.width) }
     }
 
-    /// Nil if the node has all the history that it should have.
+    /// Describes the node's progress in copying history; nil if the node has all the history that it should have.
     static func history(_ node: StatusAnswer.NodeAnswer) -> String? {
         guard let progress = node.history, progress.state != .complete else { return nil }
         let doing =

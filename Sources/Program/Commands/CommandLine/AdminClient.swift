@@ -146,7 +146,7 @@ struct AdminClient: Sendable {
     }
 }
 
-/// Percent-encodes all but unreserved characters (RFC 3986 §2.3).
+/// Percent-encodes every character except the unreserved ones (RFC 3986 §2.3).
 func encoded(_ text: String) -> String { text.percentEncoded }
 
 /// Appends the parameters, if there are any, as a query.

@@ -5,7 +5,7 @@ internal import Relay
 
 /// One option of a command, as its help shows it.
 struct OptionSpec: Equatable, Sendable {
-    /// Without the dashes.
+    /// The option's name without the leading dashes.
     var name: String
     /// The placeholder for the option's value in the help; nil for a flag.
     var value: String?
@@ -17,7 +17,7 @@ struct OptionSpec: Equatable, Sendable {
         self.help = help
     }
 
-    /// `--limit 100`.
+    /// The option as the help shows it, such as `--limit 100`.
     var usage: String { "--\(name)" + (value.map { " \($0)" } ?? "") }
 }
 
@@ -25,7 +25,7 @@ struct OptionSpec: Equatable, Sendable {
 struct Arguments: Sendable {
     private var values: [String: [String]] = [:]
     private(set) var plain: [String] = []
-    /// With `--ensure`: whether any request of the command has changed something.
+    /// Tracks whether any request of the command has changed something; nil without `--ensure`.
     private(set) var ensure: Ensure?
 
     init(_ words: some Collection<String>, _ options: [OptionSpec]) throws(UsageError) {

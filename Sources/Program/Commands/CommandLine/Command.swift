@@ -4,7 +4,7 @@ internal import Relay
 /// One command of `baton`. Dispatch, help, completions and ops/docs/commands.md are generated from the table of commands.
 /// A command's description is in Sources/Program/help.md.
 struct CommandSpec: Sendable {
-    /// `["queue", "list"]`.
+    /// The words of the command's name, such as `["queue", "list"]`.
     var path: [String]
     var summary: String
     /// The positional arguments, as the help shows them.
@@ -13,10 +13,10 @@ struct CommandSpec: Sendable {
     var examples: [String]
     var action: Action
 
-    /// Each returns the exit status: 0 success, 1 failure, 2 usage error, 3 no node responded.
+    /// How a command runs. Each action returns the exit status: 0 success, 1 failure, 2 usage error, 3 no node responded.
     enum Action {
         case parsed(@Sendable (Arguments) async throws -> Int32)
-        /// Parses its own options and prints its own help.
+        /// The command receives the unparsed words, parses its own options and prints its own help.
         case words(@Sendable ([String]) async -> Int32)
         case serve
     }

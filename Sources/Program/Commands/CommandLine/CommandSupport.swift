@@ -1,10 +1,10 @@
-// Nearly every file of this target prints or throws with these types.
+// Re-exported, because nearly every file of this target uses the module's types for output and errors.
 @_exported public import CommandSupport
 internal import Glibc
 package import Logging
 
 extension Output {
-    /// Writes to standard error, with the level as the priority if systemd's journal reads it.
+    /// Writes to standard error. If standard error is systemd's journal, `level` sets the priority of the entry.
     package static func error(_ text: String, level: LogWriter.Level) {
         error(text, priority: "\(SystemdJournal.prefix(for: level))")
     }
@@ -24,7 +24,7 @@ extension Output {
     }
 }
 
-/// - Parameter options: How to run the command without a confirmation.
+/// - Parameter options: The options that skip the confirmation, which the error message suggests.
 func requireTerminal(orAdd options: String = "--yes, or --dry-run for a preview") throws(UsageError) {
     if isatty(STDIN_FILENO) != 1 { throw UsageError("cannot ask for confirmation without a terminal; add \(options)") }
 }

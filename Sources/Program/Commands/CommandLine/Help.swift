@@ -38,7 +38,7 @@ enum Help {
         """
     }
 
-    /// Nil if there is no such group.
+    /// Lists the commands of a group; nil if there is no such group.
     static func list(ofGroup name: String) -> String? {
         HelpPage.groups.first { $0.name == name }.map { list(of: $0.commands) }
     }

@@ -40,7 +40,7 @@ enum HelpPage {
 
     static let markdown = String(cString: baton_help())
 
-    /// Only the `##` sections that describe commands.
+    /// The groups of commands. `##` sections that describe no command are omitted.
     static let groups: [Group] = markdown.split(bytes: "\n## ").dropFirst().map { text in
         Group(
             title: String(text.prefix { $0 != "\n" }),

@@ -7,7 +7,7 @@ internal import Primitives
 func readSecret(_ name: String, isRepeated: Bool = false) throws(CommandFailure) -> String {
     func line() throws(CommandFailure) -> String {
         let line = readLine() ?? ""
-        // Windows tools write a byte order mark, or UTF-16.
+        // Windows tools may save the secret as UTF-16, which contains NUL bytes, or with a byte order mark.
         guard !line.utf8.contains(0) else { throw CommandFailure("the \(name) contains a NUL byte; save it as UTF-8") }
         let secret = line.removing(prefix: "\u{feff}") ?? line
         guard !secret.isEmpty else {

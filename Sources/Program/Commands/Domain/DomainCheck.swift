@@ -4,9 +4,9 @@ internal import Primitives
 internal import Relay
 internal import SMTP
 
-/// Checks a domain's DNS records against how the cluster sends its mail, as receivers will.
+/// Checks a domain's DNS records as receiving servers will, given the addresses and keys that the cluster sends with.
 struct DomainCheck {
-    /// In lower case.
+    /// The domain to check, in lower case.
     let domain: String
     let sending: SendingAnswer
     let lookUp: SenderPolicy.LookUp

@@ -42,7 +42,7 @@ let unsubscribeCommands = [
 
 // MARK: Reading
 
-/// - Parameter visit: Returns the number of further entries that are wanted.
+/// - Parameter visit: Handles a page, and returns how many more entries to fetch.
 private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
     _ = try arguments.plain(0...0, "options such as --user shop")
     let client = try AdminClient(arguments)
@@ -156,12 +156,12 @@ private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
     Output.error("warning: \(printable("\(user) has no contacts in \(list); \(hint)"))", level: .warning)
 }
 
-/// Empty for nodes of earlier versions, which have no lists of contacts.
+/// The cluster's contact lists; empty if the node runs an earlier version, which has no contact lists.
 private func contactLists(_ client: AdminClient) -> [ListAnswer] {
     (try? client.get("/api/v1/lists", as: ListsAnswer.self))?.lists ?? []
 }
 
-/// The subscribers of the lists that `--user` and `--list` select, if the file may withdraw their consent.
+/// Fetches the subscribers of the lists that `--user` and `--list` select, but only if the file may withdraw their consent.
 private func subscribers(for file: ImportFile, _ client: AdminClient, _ arguments: Arguments) throws -> Subscribers {
     var subscribers = Subscribers(readLike: file)
     guard file.states(.neverSubscribed) else { return subscribers }

@@ -49,7 +49,7 @@ enum ReportText {
         return text + notes(answer)
     }
 
-    /// What upstreams reported after their `250`; empty if none reports back.
+    /// A table of the confirmations and resends that followed an upstream's `250` reply; empty if there were none.
     static func confirmations(_ answer: ReportAnswer, limit: Int) -> String {
         let rows = namedRows(answer, limit: limit).filter { $0.row.confirmation != nil || $0.row.resent != nil }
         guard !rows.isEmpty, answer.by != "cause" else { return "" }
@@ -92,7 +92,7 @@ enum ReportText {
         return notes + FindText.damage(answer.damaged) + silence(answer.silent)
     }
 
-    /// The previous period's count and the change since: of failures if grouped by cause, and of accepted mail otherwise.
+    /// The previous period's count, and the change from it in percent. Counts failures if `isByCause`, and otherwise accepted mail.
     private static func before(_ row: ReportAnswer.Row, isByCause: Bool) -> String {
         guard let before = row.before else { return "-" }
         let (now, then) =

@@ -163,7 +163,7 @@ private func request(_ arguments: Arguments) throws(UsageError) -> BroadcastRequ
     )
     (request.again, request.restOf, request.by) = (arguments.has("again"), arguments.text("rest-of"), invoker)
     if let text = arguments.text("at") {
-        // RFC 3339 requires seconds, which people omit.
+        // RFC 3339 requires seconds, which operators often omit.
         let withSeconds = text.prefix(16) + ":00" + text.dropFirst(16)
         let time = [text, String(withSeconds)].lazy.compactMap {
             WallTime(rfc3339: $0.replacing(bytes: " ", with: "T"))

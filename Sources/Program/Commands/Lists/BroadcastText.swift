@@ -3,7 +3,7 @@ internal import Primitives
 
 enum BroadcastText {
     static func warn(_ warnings: [String]? = nil, missing: [String]? = nil) {
-        // Earlier versions name the missing values only in `missing`.
+        // Nodes of earlier versions report missing template values only in `missing`, without a warning for each.
         let names = (missing ?? []).filter { name in warnings?.contains { $0.hasSuffix("no value for \(name)") } != true
         }.joined(separator: ", ")
         for text in (warnings ?? []) + (names.isEmpty ? [] : ["some contacts have no value for \(names)"]) {

@@ -109,7 +109,7 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     return status
 }
 
-/// Several requests are in flight, so that the node parses one while it stores another.
+/// Uploads the contacts in batches. Keeps several requests in flight, so that the node parses one while it stores another.
 private func upload(_ table: ContactTable, to path: String, _ client: AdminClient, _ total: inout ListChange)
     async throws
 {
@@ -127,7 +127,7 @@ private func upload(_ table: ContactTable, to path: String, _ client: AdminClien
         Output.progress(rows.endIndex, of: table.rows.count)
     }
     for (index, rows) in table.batches(maximumCount: ContactsChange.maximumCount).enumerated() {
-        // The first request may create the list, and the rows of one contact must be merged in their order.
+        // Wait for the first request, which may create the list, and whenever two batches share a contact, to keep its order.
         let mustWait = index == 1 || pending.last?.rows.last?.id == rows.first?.id
         while pending.count >= (mustWait ? 1 : threads.count) { try await finishOldest() }
         let result = Task {

@@ -3,7 +3,7 @@ internal import FoundationEssentials
 internal import Glibc
 internal import QueueControl
 
-/// An `ID.json` file: the keys of `queue show --json`, and `stored`.
+/// The content of an exported `ID.json` file: the keys of `queue show --json`, plus the key `stored`.
 struct ExportedMessage: Codable {
     private enum Key: CodingKey { case stored }
 
@@ -25,7 +25,7 @@ struct ExportedMessage: Codable {
     }
 }
 
-/// Writes messages into a directory: `ID.json`, the envelope and its state, and `ID.eml`, the content.
+/// Writes each message into a directory as two files: `ID.json` with the envelope and its state, and `ID.eml` with the content.
 final class ExportWriter {
     /// The output of `--json`.
     private struct Answer: Codable {
@@ -51,7 +51,7 @@ final class ExportWriter {
 
     /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.
     func write(_ message: MessageAnswer, from client: AdminClient) throws {
-        // Older nodes lack this route. `finish` reports the messages for which it failed.
+        // Older nodes lack this route, so tolerate a failure. `finish` reports how many messages were exported without `stored`.
         let stored: BackupMessage? = try? client.get("/api/v1/queue/\(message.id)/stored")
         try write(message, stored: stored, content: client.ask("GET", "/api/v1/queue/\(message.id)/raw"))
     }

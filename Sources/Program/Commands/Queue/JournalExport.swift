@@ -44,9 +44,9 @@ private func exportJournals(_ arguments: Arguments) async throws -> Int32 {
     return damage.isEmpty ? 0 : 1
 }
 
-/// Lists the journal files, oldest first, so that a `.damaged` file precedes the journal that holds what was rescued from it. Skips
-/// a `.damaged` file if a `.journal` file has the same id: it then holds only a truncated tail, which the journal's other copies
-/// still have.
+/// Lists the journal files, oldest first, so that a `.damaged` file precedes the journal that holds its rescued
+/// messages. Skips a `.damaged` file if a `.journal` file has the same id. Such a `.damaged` file holds only a
+/// truncated tail, which the journal's other copies still have.
 private func journalFiles(_ directory: String) throws(CommandFailure) -> [(journal: JournalID, path: String)] {
     let names: [String]
     do throws(FileError) {

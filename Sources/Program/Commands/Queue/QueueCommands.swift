@@ -159,7 +159,7 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
 }
 
 private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
-    // An SMTP user has no broadcasts, and neither have older nodes.
+    // Ignore a failure: SMTP users have no broadcasts, and older nodes do not support them.
     let all = try? client.get("/api/v1/broadcasts?key=\(encoded(user))", as: BroadcastsAnswer.self)
     let ids = all?.broadcasts.filter { $0.key == user && [.scheduled, .sending].contains($0.state) }.compactMap(\.id)
     guard let ids, !ids.isEmpty else { return }
@@ -237,7 +237,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
             do {
                 try writer.write(message, from: client)
             } catch let failure as CommandFailure where failure.code == 1 {
-                // It was delivered in the meantime.
+                // The message left the queue after it was listed.
                 writer.skipped += 1
             }
             writer.progress(writer.written + writer.skipped, of: total)
@@ -246,7 +246,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         guard let next = page.next, writer.written + writer.skipped < total else { break }
         let following: QueueListAnswer = try client.get(
             url("/api/v1/queue", items + [("limit", "10000"), ("after", next)]))
-        // Stop if a node no longer responds: older nodes reject `after`, so their messages would be missing.
+        // Stop if the set of responding nodes changes: older nodes reject `after`, so their messages would be missing.
         guard following.silent == page.silent else { break }
         page = following
     }

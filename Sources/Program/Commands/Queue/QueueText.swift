@@ -4,7 +4,7 @@ internal import QueueControl
 enum QueueText {
     static func list(_ answer: QueueListAnswer) -> String {
         guard answer.matched > 0 else { return "no message matches\n" + silence(answer.silent) }
-        // Ids are never shortened: those of one burst differ only at the end, and operators copy them.
+        // Never shorten ids: operators copy them, and the ids of messages accepted together differ only at the end.
         var table = TextTable([
             ("ID", .left), ("AGE", .right), ("SIZE", .right), ("TRIES", .right), ("STATE", .left), ("TO", .left),
         ])

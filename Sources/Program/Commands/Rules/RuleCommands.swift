@@ -105,7 +105,7 @@ private func resume(_ arguments: Arguments) async throws -> Int32 {
 /// Handles `queue release --user shop --at google`: removes the rule that holds this sender's mail to the provider, and
 /// releases the mail. Returns nil if there is no such rule.
 func releaseSender(_ arguments: Arguments) throws -> Int32? {
-    // With a further filter the command selects messages, and the rule stays.
+    // If a further filter is given, the command releases only the matching messages and keeps the rule.
     let filters = ["to", "from", "message-id", "upstream", "older-than", "uncertain"]
     guard arguments.plain.isEmpty, !filters.contains(where: arguments.has), let provider = arguments.text("at"),
         let (mail, value) = ["user", "client"].compactMap({ mail in arguments.text(mail).map { (mail, $0) } }).first

@@ -12,7 +12,7 @@ struct ClusterPlan: Equatable {
     static let healthComment = "// for the load balancer's health checks"
     private static let certificate = #"certificateFile: "tls.pem", privateKeyFile: "tls.key""#
 
-    /// Names or addresses, with a port only if it is not the default.
+    /// The cluster's hosts by name or address. An entry includes a port only if the port is not the default.
     var hosts: [String] = []
     var upstreams: [UpstreamPlan] = []
     var relayFrom: [String] = []
@@ -99,7 +99,7 @@ struct ClusterPlan: Equatable {
         (HostPort(text: host) ?? HostPort(host: host, port: port)).description
     }
 
-    /// The entry of `hosts` for a peer's address.
+    /// Converts a peer's address to an entry of `hosts` by removing the default port.
     static func entry(_ address: String) -> String { address.hasSuffix(":\(port)") ? host(of: address) : address }
 
     /// `HOST` of `HOST:PORT`.
@@ -116,7 +116,7 @@ struct ClusterPlan: Equatable {
 }
 
 struct UpstreamPlan: Equatable {
-    /// For a provider, its name and possibly a number: `ses`, `ses-2`.
+    /// The upstream's name. For a known provider, this is the provider's name with an optional number: `ses`, `ses-2`.
     var name = ""
     var address = ""
     var user = ""

@@ -1,11 +1,11 @@
 internal import FoundationEssentials
 
-/// What a host needs to join a cluster. Its text is this value as JSON, in base64.
+/// The data that a host needs to join a cluster. The operator copies it as base64-encoded JSON.
 struct Invitation: Codable, Equatable {
     var hosts: [String]
     var secret: String
     var cluster: String?
-    // The settings of a basic relay, so that its hosts can be set up before any node runs. Earlier versions require them.
+    // Settings for a basic relay, with which hosts can be set up before any node runs. Earlier versions require these fields.
     private var upstream: String?, user: String?, passwordFile: String?
     private var provider: MailProvider?, oauth: MailProvider.OAuth?
     private var relayFrom: [String]?, balancer: String?, senderPolicy: String?
@@ -31,10 +31,10 @@ struct Invitation: Codable, Equatable {
         self = read
     }
 
-    // Encoding strings cannot fail.
+    // The invitation as base64-encoded JSON. The encoding cannot fail, because all values are strings.
     var text: String { ((try? JSONEncoder().encode(self)) ?? Data()).base64EncodedString() }
 
-    /// Nil if the settings must come from a running node.
+    /// The settings in the invitation; nil if they must be fetched from a running node.
     var plan: ClusterPlan? {
         guard let upstream, let user, let passwordFile, let relayFrom, let balancer else { return nil }
         let first = UpstreamPlan(

@@ -44,9 +44,9 @@ package struct JoinSettings: Codable, Sendable {
         }
     }
 
-    /// Asks the nodes in turn. Returns this host's configuration, and the files to write beside it.
+    /// Fetches the settings from the first invited node that sends them. Returns this host's configuration and accompanying files.
     ///
-    /// - Parameter own: Builds this host's local settings from further sections.
+    /// - Parameter own: Builds this host's local configuration, including the given sections.
     static func fetch(_ invitation: Invitation, hostname: String, directory: String, own: ([String]) -> String)
         async throws -> (text: String, files: [String: [UInt8]])
     {

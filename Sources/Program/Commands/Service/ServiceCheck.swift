@@ -2,7 +2,7 @@ internal import Configuration
 internal import Glibc
 internal import Platform
 
-/// Loads a configuration as the node would: with its user's identity, and without the directories that its sandbox hides.
+/// Loads a configuration as the node would: as the node's user, and without the directories that systemd's sandbox hides.
 enum ServiceCheck {
     /// - Parameter user: Defaults to the user of `baton.service` if the file is for that unit, else the data directory's owner.
     static func load(_ path: String, user: String? = nil) throws -> Configuration.Reading {
@@ -57,7 +57,7 @@ private struct Account {
     let user: uid_t
     private let groups: [gid_t]
 
-    /// Nil if there is neither a name nor such a directory.
+    /// Uses the user `name`, or else the owner of `directory`. Fails if `name` is nil and the directory does not exist.
     init?(_ name: String?, orOwnerOf directory: String, _ unit: ServiceUnit?) throws {
         var status = stat()
         if let name {
@@ -78,8 +78,8 @@ private struct Account {
         groups = [primary] + memberships.prefix(Int(count)) + (unit?.supplementaryGroups.compactMap(id) ?? [])
     }
 
-    /// Changes the effective ids of the whole process for the duration of `work`. Only root can; other users keep their
-    /// ids.
+    /// Runs `work` with the effective ids of the whole process set to this account's. Only root can change its ids, so
+    /// any other user runs `work` unchanged.
     func impersonate<Value>(_ work: () -> Value) throws -> Value {
         guard geteuid() == 0, user != 0 else { return work() }
         let group = getegid()

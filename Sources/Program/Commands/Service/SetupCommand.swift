@@ -52,7 +52,7 @@ let setupCommands: [CommandSpec] = [
 private func setUp(_ arguments: Arguments) async throws -> Int32 {
     let invitation = try arguments.plain(0...1, "the invitation that baton setup printed on the first host").first
         .map(Invitation.init(text:))
-    // In the file, a relative path would start at the file's directory. Only `--directory .` means the same there.
+    // Make paths absolute: the node resolves relative ones against the configuration's directory. Only `--directory .` is safe.
     func absolute(_ path: String) -> String {
         path.isEmpty || path.hasPrefix(bytes: "/") ? path : FileAccess.resolved(".") + "/" + path
     }
@@ -134,7 +134,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
     }
     warnOfCertificateNames(text, in: directory)
     let owner = formerNode(data)
-    // The data directory may belong to another node name: the standalone node that the package started.
+    // The data directory may belong to a node with another name, such as the standalone node that the package started.
     let former = host == nil || owner == host.map(ClusterPlan.name) ? nil : owner
     if starts {
         try await startNode(SetupFiles(directory: directory), replacing: former)
@@ -277,7 +277,7 @@ private func formerNode(_ data: String) -> String? {
         .node
 }
 
-/// The settings to carry over from an existing configuration file; nil if there are none.
+/// The settings to carry over from an existing configuration file; nil if the file is missing or only a placeholder.
 private func existingConfiguration(at path: String, in directory: String) throws -> ExistingConfiguration? {
     guard let bytes = FileContent.read(path) else {
         if errno == ENOENT { return nil }
@@ -293,7 +293,7 @@ private func existingConfiguration(at path: String, in directory: String) throws
     return existing
 }
 
-/// Which of the hosts this machine is, by its own addresses and names.
+/// Finds this machine among `hosts` by its addresses and host name, unless `given` names the host.
 private func thisHost(of hosts: [String], _ given: String?) throws -> String {
     if let given {
         guard hosts.contains(given) else {

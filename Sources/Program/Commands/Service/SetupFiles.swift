@@ -12,7 +12,7 @@ struct SetupFiles {
 
     /// Replaces the configuration and the files that it names, provided that the result is valid.
     ///
-    /// A file that had other content is kept as NAME.before.
+    /// If a file's content changes, the previous version is kept as NAME.before.
     func install(_ text: String, files: [String: [UInt8]]) throws {
         let (path, draft) = (configurationPath, configurationPath + ".new")
         try write(Array(text.utf8), to: draft)
@@ -44,7 +44,7 @@ struct SetupFiles {
         return configuration
     }
 
-    /// Returns false if there is no such file.
+    /// Keeps the file's current version as `PATH.before`. Returns false if the file does not exist.
     private func keepFormer(_ path: String) throws -> Bool {
         guard access(path, F_OK) == 0 else { return false }
         unlink(path + ".before")
@@ -54,7 +54,7 @@ struct SetupFiles {
 
     /// Writes a file that only Baton's user can read, because the node refuses a secret that others can read.
     ///
-    /// That user can write to the directory, so the file is created anew and never reached through a link.
+    /// Baton's user could place a link in the directory, so this always creates a new file and never writes through a link.
     private func write(_ bytes: [UInt8], to path: String) throws {
         try makeParent(of: path)
         let draft = path + ".part"

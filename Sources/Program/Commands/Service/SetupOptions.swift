@@ -5,7 +5,7 @@ internal import Glibc
 struct SetupOptions {
     let arguments: Arguments
     let directory: String
-    /// Prompts for missing options.
+    /// Whether to prompt for missing options.
     let isAsking: Bool
     var plan: ClusterPlan
     /// The files to write beside the configuration.

@@ -57,7 +57,7 @@ private func addTemplate(_ arguments: Arguments) async throws -> Int32 {
     var request = templateRequest(arguments)
     request.name = try arguments.plain(1...1, "one name")[0]
     (request.content, request.tag) = (try content(arguments), arguments.text("tag"))
-    // The bodies are replaced together, so that an old text cannot contradict corrected HTML.
+    // Replace both bodies together, so that an old text body cannot contradict a corrected HTML body.
     let settings = ["subject", "dialect", "layout", "defaults"].filter { !arguments.has($0) }
     let bodies = arguments.has("text") || arguments.has("html") ? [] : ["text", "html"]
     request.keep = arguments.has("replace") ? nil : settings + bodies

@@ -15,7 +15,7 @@ internal import Submission
 
 /// The part of the cluster that one API key can see and change.
 ///
-/// It checks what belongs to the key, and calls the features' services, which audit changes under the key's name.
+/// Each method checks that the data belongs to the key, and then calls a service, which audits changes under the key's name.
 struct KeyAccount: Account, CampaignAPI {
     /// The most messages that one pass of a bulk cancellation selects.
     private static let cancelledAtOnce = 4000
@@ -49,7 +49,7 @@ struct KeyAccount: Account, CampaignAPI {
         !PermittedSenders(key.senders).isForeignDomain(Address(parsed: Array("postmaster@\(domain)".utf8)))
     }
 
-    /// Returns 0 if the history is off or unreadable (see `baton status`): clients ask before they send, so it must not fail.
+    /// Returns 0 if the history is off or unreadable (see `baton status`). It must not fail: clients call it before sending.
     func sentInLastDay() async -> Int {
         var query = ReportQuery(lastDayBefore: await services.state.time(), by: .user)
         query.user = key.name
@@ -88,7 +88,7 @@ struct KeyAccount: Account, CampaignAPI {
         throw KeyAccount.incomplete()
     }
 
-    /// Returns the number of messages by outcome. Empty if any message has left the queue, in which case none was cancelled.
+    /// Cancels the messages and returns their counts by outcome. If any has left the queue, cancels none and returns no counts.
     private func cancel(ids: [String]) async throws -> [String: Int] {
         var action = ActionRequest(verb: Command.Verb.cancel.rawValue)
         (action.ids, action.reason) = (ids, KeyAccount.auditReason)

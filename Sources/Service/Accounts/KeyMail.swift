@@ -8,8 +8,8 @@ internal import Primitives
 internal import QueueControl
 internal import SMTP
 
-/// Selects queued mail of one API key. It has its own route between nodes, because an older node would ignore `batch` in the
-/// filter of a queue action, and cancel too much.
+/// Selects queued mail of one API key. Nodes exchange this query on a separate route, because an older node would
+/// ignore `batch` in the filter of a queue action and cancel too many messages.
 struct KeyMailQuery {
     var user: String
     var senderDomain: String?
@@ -17,8 +17,8 @@ struct KeyMailQuery {
 }
 
 extension NodeServices {
-    /// Up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. The mail of a dead node is
-    /// listed by its replicas.
+    /// Returns the ids of up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. A
+    /// dead node's mail is listed by the nodes that hold replicas of its journals.
     func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
         var request = HTTPRequest(method: "GET", path: "/api/v1/key-mail")
         let parameters = [
@@ -49,7 +49,7 @@ extension NodeServices {
         var queued = try await QueueService(self).list(.init(), ids: [id.description], limit: 1).messages.first {
             $0.user == user
         }
-        // Senders must not learn of the archive copy. In the history it belongs to no user.
+        // Hide the archive copy from the sender. The history needs no such filter, because it records that copy without a user.
         let policy = relay.presentConfiguration.recipients
         queued?.recipients.removeAll { policy.isArchive(Address(parsed: Array($0.address.utf8))) }
         var rows: [FindAnswer.Mail] = []
@@ -69,7 +69,7 @@ extension NodeServices {
         return message
     }
 
-    /// Tracking splits a message into copies. Adds the other copies' recipients, found by Message-ID from this message's time on.
+    /// Adds the recipients of the other copies that tracking split off. Searches by Message-ID, from this message's time onward.
     private func addCopies(to message: inout SentMessage, user: String) async throws(ServiceError) {
         var query = MailQuery()
         (query.messageID, query.user, query.since, query.limit) = (
@@ -108,7 +108,7 @@ extension SentMessage {
         subject = first.subject ?? ""
     }
 
-    /// Uses the queue alone, for when the history is disabled or unreadable, or does not have the message yet.
+    /// Builds the message from the queue alone. Used if the history is disabled, is unreadable, or does not have the message yet.
     fileprivate init(_ id: ULID, queued: MessageAnswer) {
         let recipients = queued.recipients.map { recipient in
             Recipient(

@@ -15,7 +15,7 @@ extension SendingBackend {
 
     package func replicate(_ entry: StoredResponse) async {
         guard let store = services.relay.requestStore else { return await sendToPeers(entry) }
-        // The mail is accepted either way, and replication continues after a timeout.
+        // Ignore a timeout: the mail is already accepted, and replication continues in the background.
         _ = await store.confirm(within: PeerTimeout.listing)
     }
 

@@ -34,7 +34,7 @@ package struct AdminAPI: HTTPService {
     }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
-        // Reject early only over TCP: the body then stays unread, so a Unix socket client would often miss the response.
+        // Reject before reading the body only over TCP. A Unix socket client that is still sending often misses the response.
         guard case .remote = scope, head.path.hasPrefix(bytes: AdminAPI.routes.prefix) else { return nil }
         do throws(BadRequest) {
             _ = try AdminAPI.routes.route(for: head.withoutEnsure, from: authenticate(head))

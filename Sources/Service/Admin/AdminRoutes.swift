@@ -2,8 +2,8 @@ internal import AdminTypes
 internal import HTTP
 internal import Primitives
 
-/// The routes of the admin API with their roles, audit actions and dry-run support; those that the sending API serves too
-/// are in `CampaignRoutes.swift`. `ops/reference` generates the route tables of http.md and lists.md from both.
+/// The routes of the admin API with their roles, audit actions and dry-run support. Routes shared with the sending API
+/// are in `CampaignRoutes.swift`. `ops/reference` generates the route tables of http.md and lists.md from both files.
 extension AdminAPI {
     private typealias Routes = [HTTPRoute<AdminAPI>]
 
@@ -91,7 +91,7 @@ extension AdminAPI {
             try await $0.queue($1).summary(.init(query: $1.query), by: $1.value("by") ?? "to")
         },
         .get("queue/{id}", .read, "baton queue show") { try await $0.queue($1).message($1.parameter) },
-        // The role `read` gives no access to the content of mail.
+        // Requires the role `operate`, because the role `read` must not see the content of mail.
         .get(
             "queue/{id}/raw", .operate, "baton queue show --raw",
             response: {

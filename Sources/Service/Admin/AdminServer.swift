@@ -3,7 +3,7 @@ internal import Glibc
 package import HTTP
 internal import Platform
 
-/// The whole admin API of one node: the Unix socket in its data directory and, where configured, TCP and health.
+/// All admin listeners of one node: the Unix socket in its data directory and, if configured, the TCP and health listeners.
 package struct AdminServer: Sendable {
     package let local: HTTPServer
     /// The path of the Unix socket.
@@ -16,7 +16,7 @@ package struct AdminServer: Sendable {
     /// The connection limit per client address: a quarter of the server's total.
     private static let connectionsOfAddress: UInt32 = 64
 
-    /// Listens at once. Call it when the data directory is locked.
+    /// Starts listening immediately. The caller must hold the lock on the data directory.
     package init(_ configuration: Configuration, features: Features) async throws(HTTPServerError) {
         await features.services.peers.answerPeers(with: { await features.answer(peer: $0) })
         var stops: [() async -> Void] = []
@@ -55,7 +55,7 @@ package struct AdminServer: Sendable {
         HTTPServer.Options().maximumBody + Int(configuration.smtp.maximumMessageSize.bytes) * 3 / 2
     }
 
-    /// In the data directory, or in /tmp if that is read-only, so that the node can still report the problem.
+    /// The socket is in the data directory. If that directory is read-only, it is in /tmp, so that the node can report the problem.
     private static func socketPath(_ configuration: Configuration) -> String {
         let isReadOnly = access(configuration.node.dataDirectory, W_OK) != 0 && errno == EROFS
         return isReadOnly ? "/tmp/baton-\(configuration.node.name).sock" : configuration.adminSocketPath
@@ -100,7 +100,7 @@ package struct AdminServer: Sendable {
         }
     }
 
-    /// Empty without a TCP listener.
+    /// The users of the TCP listener with their tokens; empty if there is no such listener.
     private static func users(_ configuration: Configuration) throws(HTTPServerError) -> [AdminUsers.User] {
         guard configuration.admin.listen != nil else { return [] }
         var users: [AdminUsers.User] = []
@@ -116,7 +116,7 @@ package struct AdminServer: Sendable {
 
     private static func secret(_ file: String, _ name: String) throws(HTTPServerError) -> [UInt8] {
         if let text = try? SecretFile.readText(file) { return text }
-        // A token that is not text matches no request, but it must not keep the node from starting. `load` warns about it.
+        // Accept a token that is not text, so that the node still starts. It matches no request, and `load` warns about it.
         do throws(SecretFile.Refusal) { return try SecretFile.read(file) } catch {
             throw HTTPServerError(text: "\(name): \(error.text)")
         }

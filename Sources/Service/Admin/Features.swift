@@ -50,9 +50,9 @@ package struct Features: Sendable {
         await alerts.run { await AdminAPI(self, scope: .local).status(HTTPRequest(method: "GET", path: "")) }
     }
 
-    /// Keeps `audit.db` and `requests.db` in step with the peers' until cluster version 3, and then moves them into their stores.
+    /// Synchronizes `audit.db` and `requests.db` with the peers until cluster version 3, and then migrates both to their stores.
     private func migrate() async {
-        // At first the node is still connecting to its peers.
+        // Delay the first catch-up, because a starting node is still connecting to its peers.
         var nextCatchUp = Clock.instant() + .seconds(10)
         while services.relay.auditStore == nil || services.relay.requestStore == nil {
             guard (try? await Task.sleep(for: .milliseconds(200))) != nil else { return }
@@ -89,7 +89,7 @@ protocol NodeOperations: Sendable {
     func explain(_ subject: RouteSubject) async -> RouteExplanation
     /// Describes the `rewrite` entry that applies to a message with these properties.
     func rewrite(of subject: RouteSubject) async -> String?
-    /// Nil for an unknown upstream or provider.
+    /// The upstream's trust scores; nil if the upstream or the provider is unknown.
     func trust(of upstream: String, at provider: String?) async -> UpstreamTrust?
     /// Resets reputation on all nodes. Nil means all upstreams, or all providers.
     func resetTrust(of upstream: String?, at provider: String?) async

@@ -6,7 +6,7 @@ internal import Primitives
 /// Health checks and metrics, which need no token. On `health.listen` every other request gets an empty 404.
 package struct HealthAPI: HTTPService {
     private static let paths: Set<String> = ["/healthz", "/readyz", "/metrics"]
-    /// A turn of the event loop normally takes milliseconds.
+    /// The event loop counts as blocked after this delay. One iteration normally takes milliseconds.
     private static let loopTimeout = Duration.seconds(5)
 
     private let features: Features
@@ -34,7 +34,7 @@ package struct HealthAPI: HTTPService {
         return await response(at: request.path) ?? .text("", status: 404)
     }
 
-    /// Nil for other paths.
+    /// The response for a health or metrics path; nil for any other path.
     func response(at path: String) async -> HTTPResponse? {
         if let response = immediateAnswer(to: HTTPRequest(method: "GET", path: path)) { return response }
         return switch path {

@@ -36,7 +36,7 @@ private struct RelaySource: NodeState {
 
     func status() async -> NodeStatus {
         var status = await relay.status()
-        // The node may be ready while no listener takes connections.
+        // The node's core may be ready although no listener accepts connections, so check the listeners too.
         if status.isReady { status.isReady = await relay.isReady() }
         if status.state == .serving, await relay.isDraining() { status.state = .draining }
         return status

@@ -14,7 +14,7 @@ extension AdminAPI {
     static func checkFields(of request: HTTPRequest, from caller: RouteTable<AdminAPI>.Caller) throws(ServiceError)
         -> [String]
     {
-        // The route table reports an unknown route and a malformed body.
+        // Skip the check for an unknown route or a malformed body, which the route table reports itself.
         guard case .user = caller, request.method == "POST",
             let route = try? routes.route(for: request, from: caller).route,
             !strictPaths.contains(route.path)

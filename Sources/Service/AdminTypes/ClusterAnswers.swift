@@ -20,7 +20,7 @@ package struct LeasesAnswer: Codable, Hashable, Sendable {
     package struct Lease: Codable, Hashable, Sendable {
         package var journal: String
         package var epoch: UInt64
-        /// Nil while it has no owner.
+        /// The node that owns the journal; nil while there is none.
         package var owner: String?
         package var state: String
         /// The time left on the lease; nil if it never ends (a journal with one copy), or the owner did not respond.
@@ -76,11 +76,11 @@ package struct UpstreamsAnswer: Codable, Hashable, Sendable {
 /// `GET /api/v1/events`: what happened to nodes, journals and upstreams, each as one node saw it.
 package struct EventsAnswer: Codable, Hashable, Sendable {
     package struct Event: Codable, Hashable, Sendable {
-        /// Counts the reporting node's events, and restarts with its process.
+        /// The event's number on the reporting node. The numbering restarts when that node's process restarts.
         package var sequence: UInt64
         package var time: String
         package var node: String
-        /// Stable: `takeover`, `peer-down`, `upstream-down`, …
+        /// The event type, such as `takeover`, `peer-down` or `upstream-down`. These names are stable.
         package var name: String
         package var text: String
 

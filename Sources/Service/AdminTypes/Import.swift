@@ -3,7 +3,7 @@ package import FoundationEssentials
 
 /// `POST /api/v1/queue/import`: one message of a directory that `baton journal export` or `baton queue export` wrote.
 package struct ImportRequest: Codable, Hashable, Sendable {
-    /// Its id in the directory: a message that is imported twice is queued once.
+    /// The message's id in the export. It identifies repeats, so that a message that is imported twice is queued once.
     package var id: String
     /// Empty for the null reverse-path.
     package var sender: String
@@ -25,9 +25,9 @@ package struct ImportRequest: Codable, Hashable, Sendable {
 }
 
 package struct ImportAnswer: Codable, Hashable, Sendable {
-    /// Its id in this cluster.
+    /// The message's new id in this cluster.
     package var id: String
-    /// It was imported before, and was not queued again. Older nodes omit it.
+    /// Whether the message was imported before, and so was not queued again. Older nodes omit this field.
     package var repeated: Bool?
 
     package init(id: String, repeated: Bool) { (self.id, self.repeated) = (id, repeated) }

@@ -36,7 +36,7 @@ package struct DrainCheckAnswer: Codable, Hashable, Sendable {
     package var journals: Int
     package var messages: Int
     package var clients: Int
-    /// Only while a drain waits for balancers or clients.
+    /// The drain's progress; set only while it waits for load balancers or clients.
     package var drain: DrainProgress?
 }
 

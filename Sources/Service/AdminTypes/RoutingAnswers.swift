@@ -17,9 +17,9 @@ package struct ExplainAnswer: Codable, Hashable, Sendable {
         package var cost: Double
         /// The configured weight multiplied by the four factors above.
         package var weight: Double
-        /// The fraction of such mail that it gets, from 0 to 1.
+        /// The fraction of such mail that this upstream gets, from 0 to 1.
         package var share: Double
-        /// Why it is not chosen now; nil when it may be.
+        /// Why this upstream cannot be chosen now; nil if it can.
         package var obstacle: String?
         package var nextProbeSeconds: Double?
     }

@@ -14,7 +14,7 @@ package struct SalvageAnswer: Codable, Hashable, Sendable {
     package var journals: Int
     package var messages: Int
     package var lost: [Lost]
-    /// Messages whose last attempt has no outcome here: they may have been delivered.
+    /// Messages that may have been delivered, because this node's copies record no outcome for their last attempt.
     package var uncertain: [String]
     /// Nodes that did not answer and are not known to be lost.
     package var silent: [String]
@@ -42,7 +42,7 @@ package struct SalvageRequest: Codable, Hashable, Sendable {
 }
 
 extension StatusAnswer.JournalAnswer {
-    /// Whether no node can own it until lost copies return or are given up.
+    /// Whether the journal lacks a majority of its copies, so that no node can own it until lost copies return or are given up.
     package var hasLostMajority: Bool {
         owner == nil && copies.count > 1 && copies.count { $0.alive && !$0.lost } <= copies.count / 2
     }

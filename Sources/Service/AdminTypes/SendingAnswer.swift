@@ -17,14 +17,14 @@ package struct SendingAnswer: Codable, Equatable, Sendable {
     package struct Key: Codable, Hashable, Sendable {
         package var domain: String
         package var selector: String
-        /// The name and the content of its DNS record.
+        /// The name of the key's DNS record. `text` is the record's content.
         package var record: String
         package var text: String
     }
 
     package struct Node: Codable, Equatable, Sendable {
         package var name: String
-        /// The source addresses of its outgoing connections, as far as it knows them.
+        /// The source addresses of the node's outgoing connections, as far as the node knows them.
         package var addresses: [String]
         package var upstreams: [Upstream]
         /// The DKIM keys that sign mail of the requested domain.

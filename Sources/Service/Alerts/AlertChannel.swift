@@ -13,7 +13,7 @@ struct AlertChannel: RecordValue, Equatable {
 
     static let kind = "alert"
 
-    /// The name, id and creator; and, except for mail, the URL and secret.
+    /// The channel's name, id and creator. For every format except `mail`, it also holds the URL and the secret.
     var endpoint: Webhook
     var format: Format
     var from: String
@@ -24,7 +24,7 @@ struct AlertChannel: RecordValue, Equatable {
     /// The destination for display. It omits a URL's path, which is a secret for Slack and heartbeat services.
     var target: String { format == .mail ? to.joined(separator: ", ") : endpoint.host }
 
-    /// Returns the error text, or nil on success. Unlike mail, a webhook needs only a working network on this node.
+    /// Sends the alerts; returns the error text, or nil on success. Unlike mail, a webhook needs only this node's network to work.
     func send(_ alerts: [Alert], _ services: NodeServices) async -> String? {
         let configuration = services.relay.configuration
         let notice = AlertNotice(alerts: alerts, cluster: configuration.cluster.name, node: configuration.node.name)

@@ -27,7 +27,7 @@ struct AlertLedger: Codable, Sendable {
         var news: [Alert] = []
         for var alert in sightings.due {
             if let known = told[alert.key], known.ended == nil {
-                // Keep the wording and the nodes current.
+                // The alert was already sent, so only update its text and its list of nodes.
                 (alert.started, alert.version, alert.isFlapping) = (known.started, known.version, known.isFlapping)
                 told[alert.key] = alert
             } else if alert.key.severity == "degraded" || !onlyDegraded && open.count < AlertLedger.maximumOpen {

@@ -25,7 +25,7 @@ struct AlertNotice {
             })
     }
 
-    /// Escaped and in a code block, so that a server's reply cannot mention people or add links.
+    /// The Slack message. Its text is escaped and in a code block, so that a quoted SMTP reply cannot mention users or add links.
     var slack: JSON {
         let text = lines.map { $0.xmlEscaped.replacing(bytes: "`", with: "'") }.joined(separator: "\n")
         return .object(["text": .text("\(subject.xmlEscaped)\n```\n\(text)```")])

@@ -11,8 +11,8 @@ internal import Synchronization
 
 /// Sends the cluster's problems to the alert channels (ops/docs/alerts.md).
 ///
-/// The first three live nodes by name watch the status and exchange their ledgers. For each channel, the one with the fewest
-/// failures sends. Nothing here waits for a disk or a majority.
+/// The first three live nodes by name watch the status and exchange their ledgers. For each channel, the watching node
+/// with the fewest failed attempts sends the alerts. Sending never waits for a disk or a majority.
 package final class AlertWatch: Sendable {
     private struct ChannelState {
         let name: String
@@ -28,7 +28,7 @@ package final class AlertWatch: Sendable {
     private static let repeatInterval = Duration.seconds(30)
 
     private let services: NodeServices
-    /// By the channel's id.
+    /// The state of each channel, by channel id.
     private let states = Mutex<[String: ChannelState]>([:])
     private let sleeper = Sleeper("alert-timer")
 
@@ -87,7 +87,7 @@ package final class AlertWatch: Sendable {
     {
         let (id, now) = (channel.endpoint.id, Clock.now())
         guard states.withLock({ $0[id] != nil }) else {
-            // Send nothing in the first round, in which the peers learn that this node takes part.
+            // Send nothing in the first round, so that the peers first learn that this node is watching the channel.
             var state = ChannelState(name: channel.recordName)
             if peers.isEmpty {
                 state.ledger.record(
@@ -119,7 +119,7 @@ package final class AlertWatch: Sendable {
             (state.isSending, state.attempted) = (true, now.instant)
             return news
         }
-        // In a task of its own, so that a receiver that hangs delays no other channel.
+        // Send in a separate task, so that a receiver that hangs does not delay other channels.
         if let notice { Task(executorPreference: TaskPool.shared) { await self.send(notice, to: channel) } }
     }
 
@@ -137,7 +137,7 @@ package final class AlertWatch: Sendable {
         }
         guard var open = changed.map({ OpenAlerts(recordName: id, keys: $0) }) else { return }
         while open.write.value.count > ClusterRecords.maximumValue { open.keys.removeLast() }
-        // If this fails, a restart of all nodes at worst repeats an alert or omits its resolution.
+        // Ignore a failure: at worst, a restart of all nodes then repeats an alert or omits its resolution.
         _ = await services.records.write([open.keys.isEmpty ? open.removal : open.write], by: "baton")
     }
 }

@@ -29,7 +29,7 @@ package struct BackupService: Service {
         return BackupStart(manifest: manifest, queueEnd: survey.overviews.values.map(\.nextMessageId).max() ?? "")
     }
 
-    /// A page of this node's data, or of the node that the parameter `node` names. Nodes forward the request as it is.
+    /// Returns a page of this node's data, or forwards the request to the node that the parameter `node` names.
     package func page(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
         let me = await services.state.facts().name
         guard let node = request.value("node"), node != me else { return try await services.backupPage(request) }
@@ -64,7 +64,7 @@ extension NodeServices {
         switch request.parameter {
         case "overview": return .json(try await backupOverview())
         case "days":
-            // The empty write waits until the history is current: its thread reads all committed frames before any change.
+            // An empty write brings the history up to date, because the history thread reads all committed frames before any write.
             try await history?.add([]).fromHistory()
             return .json(try await historyDays())
         case "records": return .json(try await recordPage(after: after))

@@ -23,10 +23,10 @@ struct BackupSurvey: Sendable {
 
     /// By node name, for the nodes that responded.
     private(set) var overviews: [String: Overview] = [:]
-    /// Why data of other nodes may be out of this node's reach.
+    /// Reasons why the backup may lack data from other nodes, such as "b did not respond".
     private(set) var unreachable: [String] = []
 
-    /// Also waits until this node's store has every change that any node had acknowledged.
+    /// Surveys all nodes, and waits until this node's store has every change that any of them had acknowledged.
     init(_ services: NodeServices) async throws(ServiceError) {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
@@ -61,7 +61,7 @@ struct BackupSurvey: Sendable {
             }
     }
 
-    /// Returns the peers that are still ahead when the time is up.
+    /// Waits for this node's store to catch up with `heads`. Returns the peers that are still ahead after `storeTimeout`.
     private static func waitForStore(
         toReach heads: [String: Int64], _ services: NodeServices
     ) async throws(ServiceError) -> [String] {

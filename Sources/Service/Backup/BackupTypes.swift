@@ -10,7 +10,7 @@ package struct BackupManifest: Codable, Hashable, Sendable {
         /// API keys, rules and other cluster records.
         package var records = 0
         package var historyDays = 0
-        /// One per recipient.
+        /// The number of history rows, one per recipient.
         package var historyRows = 0
         package var erasures = 0
         package var auditEntries = 0
@@ -34,7 +34,7 @@ package enum BackupPartKind: String, Codable, Sendable, CaseIterable {
     /// A page of the store's log.
     case store
     /// JSON. `records`: `[BackupRecord]`; `erasures`: `[Erasures.Entry]`; `rows`: `SegmentRows`; `totals`: `[SegmentTotals]`;
-    /// `audit`: `[AuditAnswer.Entry]`; `messages`: `[BackupMessage]`.
+    /// `audit`: `[AuditEntry]`; `messages`: `[BackupMessage]`.
     case records, erasures, rows, totals, audit, messages
     /// JSON: `[AuditedMessages]`.
     case auditedMessages
@@ -85,7 +85,7 @@ package struct BackupMessage: Codable, Hashable, Sendable {
     var user: String
     var recipients: [Recipient]
     var wasHeld: Bool
-    // As in `EnvelopeOptions`.
+    // This field and the next three have the same meaning as in `EnvelopeOptions`.
     var returned: UInt8?
     var envelopeId: Data?
     var tls: UInt8?
@@ -178,7 +178,7 @@ package struct BackupQueuePage: Codable, Sendable {
     package var end: String?
     /// The journals that the node owned during the whole listing.
     package var owned: [String]
-    /// The journals with queued mail of which the node has a copy.
+    /// The journals that contain queued mail and that this node has a copy of.
     package var held: [String]
 }
 
@@ -204,7 +204,7 @@ package struct RestoreRequest: Codable, Sendable {
 
 package struct RestoreStart: Codable, Sendable {
     package var dryRun: Bool
-    /// A restore of this backup was begun here before.
+    /// Whether a restore of this backup was already started on this cluster.
     package var repeated: Bool
 }
 
@@ -217,7 +217,7 @@ package struct RestorePartRequest: Codable, Sendable {
     package var day: Int?
     /// For `totals` parts: whether some history rows of that day were skipped.
     package var lacksRows: Bool?
-    /// Empty for messages.
+    /// The part's content; empty for a `messages` part.
     package var body: Data
     /// Messages are sent here instead of in `body`, where their content would be base64-encoded twice.
     package var messages: [BackupMessage]?

@@ -10,9 +10,9 @@ internal import QueueControl
 internal import Relay
 internal import Synchronization
 
-/// Queues the messages that only this node's `*.rescued` files still have, held for the operator (`protocol.md`, 'Reverted disk').
+/// Requeues the messages that exist only in this node's `*.rescued` files, and holds them (`protocol.md`, 'Reverted disk').
 ///
-/// A file is deleted last, and `MessageRestore` queues each message once, so the work is simply repeated after a failure.
+/// A file is deleted only after its messages are queued, and `MessageRestore` queues each once, so a failed run can be repeated.
 package final class MailRescue: Sendable {
     private static let batchSize = 100
     private static let batchBytes: UInt64 = 8 << 20
@@ -57,7 +57,7 @@ package final class MailRescue: Sendable {
     package func run() async {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
             do {
-                // A directory that cannot be listed is reported as a broken disk.
+                // Ignore a failure to list the directory, which is reported separately as a broken disk.
                 let files = await thread.run { [directory = services.relay.directory] in try? directory.rescuedFiles() }
                 for file in files ?? [] { try await rescue(file.journal, from: file.path) }
                 state.withLock { $0.failure = nil }

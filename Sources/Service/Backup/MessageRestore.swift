@@ -9,17 +9,17 @@ internal import SMTP
 internal import SQLiteDatabase
 internal import Submission
 
-/// Queues the messages of a backup, held and under new ids, each at most once.
+/// Queues the messages of a backup under new ids and holds them. Each message is queued at most once.
 ///
-/// Before a message is submitted, its new id is noted in the store; afterwards the note says `done`. After a crash in between,
-/// the queue shows whether the message was accepted.
+/// Before a message is submitted, a note in the store records its new id; afterwards the note changes to `done`. After
+/// a crash between these steps, looking up the new id in the queue shows whether the message was accepted.
 struct MessageRestore: Sendable {
     private static let done = "done"
     private static let maximumMessages = 1000
 
     let services: NodeServices
     let store: BackupStore
-    /// The beginning of the reason for the hold.
+    /// Where the messages come from. The reason for each hold begins with this text.
     var source = "restored from a backup"
 
     func restore(_ messages: [BackupMessage]) async throws(ServiceError) -> RestorePartAnswer {
@@ -102,7 +102,7 @@ struct MessageRestore: Sendable {
         return Set(found.messages.map(\.id))
     }
 
-    /// Drops erased recipients and erased senders' mail. Under a new id they would count as later mail, and re-enter the history.
+    /// Drops erased recipients and mail from erased senders. Under a new id, such mail would postdate the erasure and be recorded.
     private func withoutErased(_ messages: [BackupMessage]) async throws(ServiceError) -> [BackupMessage] {
         let times = try messages.map { message throws(ServiceError) in try Parse.id(message.id, "id").time }
         guard let history = services.relay.mail else { return messages }
@@ -130,7 +130,7 @@ struct MessageRestore: Sendable {
 extension BackupMessage {
     fileprivate var noteKey: String { "message/\(id)" }
 
-    /// Only messages that were not held are marked uncertain, so that releasing those leaves earlier holds in place.
+    /// Marks a message as uncertain only if it was not held, so that `queue release --uncertain` leaves earlier holds in place.
     fileprivate func imported(as newID: MessageID, _ source: String) -> ImportedMessage {
         var message = ImportedMessage(
             id: id, sender: sender, recipients: recipients.map(\.address), user: user, content: Array(content),

@@ -108,7 +108,7 @@ extension BackupService {
     {
         // The empty write waits until a majority has stored the restored pages.
         try await restoreStore(of: manifest.id).note([:])
-        // Makes `wait --for can-lose-one` wait for the copies of restored history.
+        // Make `wait --for can-lose-one` wait until the other nodes have copied the restored history.
         replicator.noteRestore()
         let compare = HTTPRequest(method: "POST", path: "/api/v1/history/compare")
         let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).silent

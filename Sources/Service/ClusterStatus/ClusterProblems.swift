@@ -2,10 +2,10 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 
-/// What is wrong with the cluster as a whole, by its merged status. Each node reports its own problems
+/// Derives the problems of the cluster as a whole from its merged status. Each node reports its own problems
 /// (`Node/Status/NodeProblems.swift`).
 package struct ClusterProblems {
-    /// In seconds. A larger offset makes timestamps and schedules visibly wrong. Ownership does not depend on wall clocks.
+    /// The tolerated clock offset in seconds. More makes timestamps and schedules visibly wrong, but does not affect ownership.
     package static let clockTolerance = 5.0
 
     private let status: StatusAnswer
@@ -156,7 +156,7 @@ package struct ClusterProblems {
             node.clockCorrectionSeconds == nil
                 && node.clockOffsetSeconds.map { abs($0 - own) > ClusterProblems.clockTolerance } == true
         }
-        // Every node starts without an agreed time, and has none while it lacks a majority, which is reported separately.
+        // Ignore a lack of agreed time just after startup, which is normal, and without a majority, which is reported separately.
         let waiting = live.filter { $0.timeAgreed == false && status.ready && (!off.isEmpty || $0.upSeconds ?? 0 > 30) }
         var words =
             corrected.map {
@@ -325,7 +325,7 @@ package struct ClusterProblems {
 }
 
 extension Problem {
-    /// A peer connects to the cluster's port and is rejected.
+    /// The problem to report when a peer connects to the cluster port and is rejected.
     static func refused(_ peer: NodeFacts.RefusedPeer) -> Problem {
         if peer.isNameTaken {
             return Problem(

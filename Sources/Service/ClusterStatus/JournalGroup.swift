@@ -1,14 +1,14 @@
 internal import Primitives
 
 extension StatusAnswer {
-    /// Journals that differ only in their ids and figures, as one node reports them to another.
+    /// Journals that differ only in their ids and numeric fields, in the compact form that nodes exchange.
     ///
-    /// A node may hold thousands. As JSON objects they would take longer to encode and decode than `status` waits for a peer.
+    /// A node may hold thousands of journals. Coding each as a JSON object would take longer than `status` waits for a peer.
     package struct JournalGroup: Codable, Hashable, Sendable {
-        /// The fields that the journals share, with an empty id and zeros for the figures.
+        /// The fields that the journals share. The id is empty, and the numeric fields are zero.
         var template: JournalAnswer
         var ids: [String] = []
-        /// The figures of all journals, concatenated in the order of `ids`; within a journal, in the order of `mapFigures`.
+        /// The numeric fields of all journals, concatenated in the order of `ids`; within a journal, in the order of `mapFigures`.
         var figures: [UInt64] = []
     }
 

@@ -1,4 +1,4 @@
-/// Merges the nodes' views into one entry for each journal: the owner's, or the replicas' where no owner answered.
+/// Merges the nodes' views into one entry per journal. Uses the owner's view, or the replicas' views if no owner responded.
 struct JournalMerge {
     private let reports: [StatusAnswer]
     private let alive: Set<String>
@@ -45,17 +45,17 @@ struct JournalMerge {
         let (best, other) = rank(a) >= rank(b) ? (a, b) : (b, a)
         var result = best
         if result.owner == nil { result.owner = other.owner }
-        // Take the higher count unless an owner knows better, because a replica's or a claimant's copy may lag.
+        // Unless the preferred view is an owner's, use the higher count, because a replica's or a claimant's copy may lag.
         if rank(best).0 == rank(other).0 || rank(best).0 == 2 {
             result.unfinished = max(best.unfinished, other.unfinished)
         }
         return result
     }
 
-    /// Whether the supposed owner's own report does not claim the journal, which means that it has released it.
+    /// Whether the supposed owner has released the journal, which shows in its own report no longer claiming it.
     private func disowns(_ owner: String, _ id: String) -> Bool { owned[owner]?.contains(id) == false }
 
-    /// Takes each node's disk from its own report, and drops an owner that is not alive.
+    /// Marks copies as lost or alive by each node's own report, and clears an owner that is dead or has released the journal.
     private func settled(
         _ journal: StatusAnswer.JournalAnswer, _ disks: [String: String]
     ) -> StatusAnswer.JournalAnswer {

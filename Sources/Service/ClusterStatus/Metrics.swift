@@ -4,8 +4,8 @@ package import NodeServices
 internal import Primitives
 package import SendingAPI
 
-/// The Prometheus text format (0.0.4). Only this node's own figures, so that `sum()` over nodes is right; never a recipient,
-/// a domain or an id as a label. Names are stable.
+/// Renders metrics in the Prometheus text format (0.0.4). They cover only this node, so that `sum()` over all nodes is
+/// correct. Recipients, domains and ids are never used as labels. The metric names are stable.
 package struct Metrics {
     private var text = ""
 
@@ -114,7 +114,7 @@ package struct Metrics {
         return Set(order.prefix(maximumProviders).map(\.key))
     }
 
-    /// Every replica reports the messages of a journal without an owner; only the first one counts them in its metrics.
+    /// This node's queue for metrics. All replicas report an ownerless journal, so only the first live one by name counts its mail.
     private static func ownQueue(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) -> QueueStatus {
         var queue = status.queue
         let others = view.journals.filter { journal in
@@ -211,7 +211,7 @@ package struct Metrics {
         }
     }
 
-    /// A reply's code and enhanced code, such as `451 4.3.0`, or `none`. Its text would make the label unbounded.
+    /// A reply's code and enhanced code, such as `451 4.3.0`, or `none`. The text is omitted to bound the number of label values.
     private static func codes(of reply: String) -> String {
         func isNumber(_ text: Substring) -> Bool {
             (1...3).contains(text.utf8.count) && text.utf8.allSatisfy { (0x30...0x39).contains($0) }

@@ -15,9 +15,9 @@ extension StatusAnswer {
         package var upSeconds: Double?
         package var acceptedPerSecond: Double?
         package var sentPerSecond: Double?
-        /// Journals that it owns.
+        /// The number of journals that the node owns.
         package var journals: Int
-        /// By how much its copies of other nodes' journals lag.
+        /// The total bytes by which the node's copies of other nodes' journals lag.
         package var copyLagBytes: UInt64?
         /// Whether its store has caught up with the other live nodes; absent before cluster version 2.
         package var storeCurrent: Bool?
@@ -25,18 +25,18 @@ extension StatusAnswer {
         package var diskFreeBytes: UInt64?
         package var diskTotalBytes: UInt64?
         package var clientConnections: Int?
-        /// Only while a drain waits for balancers or clients.
+        /// The drain's progress; set only while it waits for load balancers or clients.
         package var drain: DrainProgress?
         /// The other nodes that are connected to it and consider it alive.
         package var seenBy: [String]
         package var silentSeconds: Double?
-        /// Its port refuses connections: the process is gone.
+        /// Whether the node's port refuses connections, which proves that its process is gone.
         package var provedDead: Bool
         /// How far its system clock is ahead of the responding node's.
         package var clockOffsetSeconds: Double?
         /// The offset that it adds to its system clock to match the majority's time; absent if there is none.
         package var clockCorrectionSeconds: Double?
-        /// Whether a majority of the nodes have agreed on the time since it started; absent for older releases.
+        /// Whether a majority of the nodes have agreed on the time since this node started; absent for older releases.
         package var timeAgreed: Bool?
         package var address: String
         package var zone: String
@@ -48,7 +48,7 @@ extension StatusAnswer {
         package var certificateExpiry: String?
         /// `ok`, `warning` or `critical`, for its most urgent certificate; nil for older releases.
         package var certificateUrgency: String?
-        /// Nil if it keeps no history, or runs a release that does not copy it.
+        /// The node's progress in copying history; nil if it keeps no history, or runs a release that does not copy history.
         package var history: HistoryProgress?
     }
 

@@ -17,7 +17,7 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
     package var effect: String
     package var baton: String
     package var you: String
-    /// The nodes that report it, or that it is about.
+    /// The nodes that report the problem, or that the problem concerns.
     package var nodes: [String]
     /// Reports from several nodes that have the same name and subject are merged into one problem.
     package var subject: String?
@@ -50,7 +50,7 @@ extension ProblemAnswer {
         nodes += other.nodes
         if other.severity == Problem.Severity.degraded.rawValue { severity = other.severity }
         guard let count = other.messages else { return }
-        // Rewrite the number at the start of `effect` as the sum. A missing count of this problem counts as 0.
+        // Replace the number at the start of `effect` with the sum of both counts. A missing count is treated as 0.
         effect = "\(count + (messages ?? 0))" + other.effect.dropFirst("\(count)".count)
         messages = count + (messages ?? 0)
     }

@@ -11,7 +11,7 @@ struct RuleProblems {
     init(_ rules: [RuleAnswer]) { self.rules = rules }
 
     var problems: [ProblemAnswer] {
-        // The newest first, so that each new hold causes an alert.
+        // List the newest holds first, so that each new hold is within the limit and causes an alert.
         var problems = Array(
             rules.sorted { $0.at > $1.at }.compactMap(heldSender).prefix(5 * RuleProblems.maximumListed))
         problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(told)

@@ -18,7 +18,7 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
         package var liveNodes: Int
         package var needed: Int
         package var majority: Bool
-        /// Journals with fewer copies than they had: a disk was lost.
+        /// The number of journals that have lost a copy with a disk.
         package var lackingJournals: Int
     }
 

@@ -6,7 +6,7 @@ package struct StatusMerge {
     let reports: [StatusAnswer]
     /// The nodes that are alive, but did not respond to this request.
     let silent: [String]
-    /// Seconds by which others' wall clocks are ahead of the first report's.
+    /// The seconds by which each other node's wall clock is ahead of the clock of the node that received the request.
     let clockOffsets: [String: Double]
 
     package init(
@@ -40,7 +40,7 @@ package struct StatusMerge {
         // The most severe first; the order is otherwise kept.
         all.problems =
             all.problems.filter { $0.severity != "warning" } + all.problems.filter { $0.severity == "warning" }
-        // A node that its peers refuse sees them as down, so the refusal is the cause of its other problems.
+        // List refusals first: a node that its peers refuse sees them as down, so the refusal causes its other problems.
         if !all.copies.majority {
             let refused = Problem.Kind.peerRefused.rawValue
             all.problems = all.problems.filter { $0.name == refused } + all.problems.filter { $0.name != refused }
@@ -69,7 +69,7 @@ package struct StatusMerge {
                 node.alive = false
                 node.state = "down"
             }
-            // A live peer that is not silent may not have been queried at all, so take its state from its gossip.
+            // A live peer that is not in `silent` may not have been queried at all, so take its state from its gossip.
             if node.alive, !silent.contains(peer.name) { node.state = peer.says["state"] ?? "serving" }
             byName[peer.name] = node
         }
@@ -81,7 +81,7 @@ package struct StatusMerge {
         }
         for name in byName.keys {
             byName[name]?.clockOffsetSeconds = clockOffsets[name]
-            // Gossip is relayed, so a node can be alive to a peer that has no connection to it.
+            // Require a direct connection: gossip is relayed, so a peer can consider a node alive without being connected to it.
             byName[name]?.seenBy = reports.filter { report in
                 report.from != name && report.peers?.contains { $0.name == name && $0.alive && $0.connected } ?? false
             }.map(\.from).sorted()
@@ -162,8 +162,8 @@ package struct StatusMerge {
         return sum
     }
 
-    /// Every replica counts the messages of a journal without an owner, so the sum has duplicates. But a replica that has
-    /// granted a claim leaves them to the claimant, so the sum misses those that the claimant has yet to fetch.
+    /// Corrections to the summed queue counts. Every replica counts an ownerless journal's messages, which causes duplicates. A
+    /// replica that granted a claim stops counting them, so the sum misses any that the claimant has not fetched yet.
     private var miscounted: (duplicates: Int, missed: Int) {
         var (counted, left) = ([String: [Int]](), [String: Int]())
         var owned: Set<String> = []
@@ -190,7 +190,7 @@ package struct StatusMerge {
         return sum
     }
 
-    /// One entry for each upstream, whichever nodes have it.
+    /// Merges the nodes' views into one entry for each upstream that any node has.
     private func upstreams() -> [UpstreamStatus] {
         var names: [String] = []
         for upstream in reports.flatMap(\.upstreams) where !names.contains(upstream.name) {

@@ -39,7 +39,7 @@ package struct AddressPatterns: Hashable, Sendable {
         return ([key] + key.suffixes).compactMap { positions[$0]?.first { globs[$0].matches(key.utf8) } }.min()
     }
 
-    /// Ignores case and quoting.
+    /// Whether the first item that matches the address is not an exception. Ignores case and quoting.
     package func contains(_ address: Address) -> Bool {
         let text = address.withASCIIDomain.description.filter { $0 != "\"" && $0 != "\\" }
         return firstIndex(matching: text).map { !exceptions.contains($0) } ?? false
@@ -47,7 +47,7 @@ package struct AddressPatterns: Hashable, Sendable {
 }
 
 extension String {
-    /// The endings that start at an `@` or a dot, the longest first, and then the empty one.
+    /// The suffixes that start at an `@` or a dot, longest first, followed by the empty suffix.
     package var suffixes: [String] {
         let bytes = Array(utf8)
         return bytes.indices.filter { bytes[$0] == UInt8(ascii: "@") || bytes[$0] == UInt8(ascii: ".") }

@@ -67,7 +67,7 @@ package struct Configuration: Hashable, Sendable {
         package var maximumMessageSize = ByteCount.mebibytes(50)
         package var maximumRecipients = 1000
         package var maximumConnections = 10_000
-        /// Counted across the cluster. Nil means 200, or half of `maximumConnections` for clients in `relayFrom`.
+        /// The cluster-wide limit per client address. Nil means 200, or half of `maximumConnections` for clients in `relayFrom`.
         package var maximumConnectionsPerAddress: Int?
         package var perAddress = PerAddress()
         /// The sender domains that are accepted; empty accepts all.
@@ -76,7 +76,7 @@ package struct Configuration: Hashable, Sendable {
         package var earlyTalkers = EarlyTalkers.refuse
         /// The longest delay of a reply to a client outside `relayFrom` that keeps causing errors.
         package var tarpit = Duration.seconds(10)
-        /// Limits for one session. If one is nil, a default applies, and only to clients that may not relay.
+        /// Limits for one session. A nil limit means the default, which applies only to clients that may not relay.
         package var maximumMessagesPerSession: Int?
         package var maximumSessionAge: Duration?
         package var foreignFrom = ForeignFrom.accept
@@ -134,7 +134,7 @@ package struct Configuration: Hashable, Sendable {
         package var authentication = Authentication.off
         /// Whether AUTH is allowed without TLS, which sends passwords unencrypted.
         package var authenticationWithoutTLS = false
-        /// Whether SCRAM-SHA-256-PLUS is offered. mutt chooses it without supporting it, and then gives up.
+        /// Whether SCRAM-SHA-256-PLUS is offered. Off by default, because mutt selects it without supporting it, and then fails.
         package var channelBinding = false
         /// The load balancers. Their connections must start with a PROXY header, and no other connection may.
         package var proxyProtocol: [AddressRange] = []
@@ -211,7 +211,7 @@ package struct Configuration: Hashable, Sendable {
         /// The keys and users whose links no longer redirect.
         package var revoked: Set<String> = []
         package var storeAddresses = false
-        /// The settings of keys and users, by name. They override `opens` and `clicks`.
+        /// Per-key and per-user tracking settings, by name. They override `opens` and `clicks`.
         package var opensOf: [String: Bool] = [:]
         package var clicksOf: [String: Bool] = [:]
 

@@ -37,7 +37,7 @@ extension Configuration {
         }
     }
 
-    /// The name is sent in the first message of each peer connection, whose strings hold at most 255 bytes.
+    /// Limits the name to 255 bytes, the longest string that fits into the first message of a peer connection.
     private mutating func readClusterName(_ section: ConfigurationSection) {
         guard let name = section.string("name") else { return }
         if name.utf8.count <= 255 {
@@ -152,7 +152,7 @@ extension Configuration {
 }
 
 extension Configuration.Cluster {
-    /// A shorter secret can be guessed.
+    /// The minimum length of a secret in bytes. A shorter secret could be guessed.
     private static let minimumSecret = 16
 
     /// The number of configured nodes: the peers, and this node if it is not among them.

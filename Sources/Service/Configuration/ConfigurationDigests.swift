@@ -18,7 +18,7 @@ extension Configuration {
         ]
     }
 
-    /// The sections and keys that are local, or that `sharedSections` covers.
+    /// The settings that `otherSharedSettings` skips, because they are node-local or `sharedSections` covers them.
     private static let omitted: Set = [
         "node", "cluster.advertise", "cluster.peers", "cluster.secretFiles", "smtp.hostname", "smtp.certificates",
         "cluster.name", "cluster.replicas", "cluster.lease", "cluster.fastFailover", "upstreams", "routes", "routing",
@@ -75,7 +75,7 @@ extension Configuration {
             (shared.helo, shared.sourceAddresses) = (nil, [])
             return shared
         }
-        // Users are described by hand, because the reflection in `canonical` is too slow for 100,000 of them.
+        // Format users explicitly, because the reflection in `canonical` is too slow for 100,000 users.
         let users = smtp.users.sorted { $0.key < $1.key }.map { name, user in
             "\(name) \(user.password.text) \(user.senders.joined(separator: " ")) \(user.limits.messages ?? 0) "
                 + "\(user.limits.recipients ?? 0) \(user.maximumMessageSize?.bytes ?? 0) \(user.obeysProviderHeaders)"
@@ -105,8 +105,8 @@ private func checksum(_ text: String) -> String {
 /// that the checksums match those of older nodes.
 private let addedDefaults: Set = ["isRolling:false", "singleSignature:nil", "defaultHeaders:[:]"]
 
-/// A description that is the same in every process, although the order of sets and dictionaries is not. It omits the names
-/// of files, which may differ between nodes.
+/// Describes a value identically in every process, by sorting the elements of sets and dictionaries. Omits file names,
+/// which may differ between nodes.
 private func canonical(_ value: Any, without label: String = "") -> String {
     let mirror = Mirror(reflecting: value)
     guard !mirror.children.isEmpty else { return "\(value)" }

@@ -11,7 +11,7 @@ extension Configuration {
         ["BATON_UPSTREAM", "BATON_UPSTREAM_FILE"].contains { ProcessEnvironment.value($0) != nil }
     }
 
-    /// Where commands look for the node unless an option names it.
+    /// The data directory in which commands look for the admin socket, unless an option selects a node.
     package static var defaultDataDirectory: String {
         EnvironmentSettings().dataDirectory ?? Configuration().node.dataDirectory
     }
@@ -56,7 +56,7 @@ private final class EnvironmentSettings {
         let smtp: JSON = [
             "hostname": text("BATON_HOSTNAME", "smtp.hostname") ?? Self.hostname,
             "listeners": [listener(hasUser: hasUser, hasCertificate: certificate != nil)],
-            // Loopback is not trusted by default: behind a sidecar or port forwarder, external clients have that address.
+            // Do not trust loopback by default: behind a sidecar or port forwarder, external clients appear as loopback.
             "relayFrom": list("BATON_RELAY_FROM", "smtp.relayFrom"),
             "senderDomains": list("BATON_SENDER_DOMAINS", "smtp.senderDomains"),
         ]
@@ -156,7 +156,7 @@ private final class EnvironmentSettings {
 
     private func list(_ name: String, _ setting: String? = nil) -> [String]? {
         let value = text(name, setting)
-        // The usual error quotes the value, which would put a URL's password in the log.
+        // Report a URL with a login here, because the parser's error would quote the value and so put the password in the log.
         if name == "BATON_UPSTREAM", value?.utf8.contains(UInt8(ascii: "@")) == true {
             report.error(name, nil, "expected HOST:PORT; put the login in \(name)_USER and \(name)_PASSWORD")
         }
@@ -165,7 +165,7 @@ private final class EnvironmentSettings {
 
     // MARK: Problems
 
-    /// The problem with the name of the variable instead of the setting.
+    /// Rewrites a problem so that it names the environment variable instead of the setting.
     func renamed(_ problem: ConfigurationProblem) -> ConfigurationProblem {
         let name = known.first { $0.setting.map(problem.path.hasPrefix(bytes:)) == true }?.name ?? problem.path
         let text = problem.text.hasPrefix("missing: expected a file") ? "missing: set it or \(name)_FILE" : problem.text

@@ -31,7 +31,7 @@ extension Configuration {
             section.error("url", "missing: expected \(example), which leads to tracking.listen")
         }
         guard let url = section.string("url", example)?.trimmingScalars(where: { $0 == "/" }) else { return }
-        // The URL is inserted into HTML attributes and header fields without escaping.
+        // Allow only safe characters, because the URL is inserted into HTML attributes and header fields without escaping.
         guard let rest = url.removing(prefix: "https://") ?? url.removing(prefix: "http://"),
             (1...200).contains(rest.utf8.count),
             rest.unicodeScalars.allSatisfy({

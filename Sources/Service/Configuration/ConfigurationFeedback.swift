@@ -23,7 +23,7 @@ extension Configuration {
         "listen", "certificateFile", "privateKeyFile", "domain", "secretFile", "keepFor", "keepSize", "keepRecipients",
     ]
 
-    /// Call it after `readUpstreams` and `readCluster`, because it checks their results.
+    /// Must run after `readUpstreams` and `readCluster`, because it validates against their results.
     mutating func readFeedback(_ file: ConfigurationSection, _ directory: String) {
         if let section = file.section("feedback", keys: Configuration.feedbackKeys) {
             feedback.listen = section.hostPort("listen")

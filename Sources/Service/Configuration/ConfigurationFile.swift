@@ -10,15 +10,15 @@ extension Configuration {
     /// Maps paths to temporary files that are read instead, so that a change can be validated before it is made.
     @TaskLocal package static var drafts: [String: String] = [:]
 
-    /// Reads and checks a file and the files that it names. Relative paths inside it are relative to it.
+    /// Reads and validates a configuration file and the files that it names. Relative paths start at the file's directory.
     ///
-    /// - Parameter readsNamedFiles: False for clients of a running node, which must reach it while such a file is broken.
+    /// - Parameter readsNamedFiles: False for clients of a running node, which must still reach the node if a named file is broken.
     package static func load(path: String, readsNamedFiles: Bool = true) -> Reading {
         load(path: path, readsNamedFiles: readsNamedFiles) { _, check in check() }
     }
 
-    /// - Parameter context: Called if the file is valid, to run the check of the files that it names, for example as
-    ///   another user.
+    /// - Parameter context: Called if the configuration is valid. It must run `check`, which validates the named files,
+    ///   and may do so as another user.
     package static func load(
         path: String, readsNamedFiles: Bool = true, context: (Configuration, _ check: () -> Reading) throws -> Reading
     ) rethrows -> Reading {
@@ -133,7 +133,7 @@ extension Configuration {
     }
 }
 
-/// Empty for a path without a slash.
+/// The directory part of a path; empty if the path has no slash.
 package func parentDirectory(of path: String) -> String {
     path.split(atLast: "/").map { $0.before.isEmpty ? "/" : $0.before } ?? ""
 }

@@ -44,7 +44,7 @@ extension Configuration {
         return names
     }
 
-    /// This configuration with the upstreams and routes of another one.
+    /// This configuration with its upstreams, routes and bounce upstreams replaced by those of `other`.
     package func withWays(of other: Configuration) -> Configuration {
         var new = self
         new.upstreams = other.upstreams

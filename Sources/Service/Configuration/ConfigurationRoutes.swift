@@ -9,7 +9,7 @@ extension Configuration {
     ]
     /// More fallback tiers would be too hard for an operator to reason about.
     private static let maximumTiers = 8
-    /// Each header field that routes test must be looked up in every message.
+    /// Limits the header fields that routes may test, because each must be looked up in every message.
     private static let maximumHeaderFields = 16
 
     mutating func readRoutes(_ file: ConfigurationSection) {

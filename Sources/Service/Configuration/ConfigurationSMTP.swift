@@ -106,7 +106,7 @@ extension Configuration {
 
     private mutating func readRelayFrom(_ section: ConfigurationSection) {
         smtp.relayFrom = section.ranges("relayFrom", "an address or a network such as \"10.0.0.0/8\"")
-        // No organisation has a network as large as a /6; the private fc00::/7 is the largest legitimate one.
+        // Warn about prefixes shorter than /7. No organisation has such a network; the largest legitimate one is fc00::/7.
         for range in smtp.relayFrom where range.prefixLength < 7 {
             let extent = range.prefixLength == 0 ? "every address" : "much of the internet"
             section.warning(

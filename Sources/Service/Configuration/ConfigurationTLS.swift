@@ -10,7 +10,7 @@ extension Configuration {
         "tls", "implicitTls", "serverName", "caFile", "certificateFile", "privateKeyFile", "publicKeyPins",
     ]
 
-    /// Each certificate is read and checked against its key at every start and reload; 100 take about 50 ms.
+    /// Limits the certificates, because each is checked against its key at every start and reload; 100 take about 50 ms.
     private static let maximumCertificates = 1000
 
     // MARK: Listeners

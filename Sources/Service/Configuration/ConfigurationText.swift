@@ -2,11 +2,11 @@ internal import Primitives
 
 /// A configuration file, or one entry in it, as it was written: with its comments, layout and unexpanded variables.
 package struct ConfigurationText: Sendable {
-    /// Empty for the items of a list.
+    /// The entry's key; empty for an item of a list.
     let key: String
     let value: JSON5
     var children: [ConfigurationText] = []
-    /// White space and comments: `before` the entry, `inside` its closing bracket, and `after` it on its last line.
+    /// White space and comments: `before` the entry, `inside` it ahead of its closing bracket, and `after` it on its last line.
     var before: ArraySlice<UInt8>, inside: ArraySlice<UInt8> = [], after: ArraySlice<UInt8> = []
     /// The text from the key through the opening bracket, or through the value if it is a scalar.
     var opening: ArraySlice<UInt8>
@@ -45,7 +45,7 @@ package struct ConfigurationText: Sendable {
         inside = text[(children.last?.after ?? opening).endIndex..<closing.startIndex]
     }
 
-    /// Includes the line break. Empty if the line continues with anything but a `//` comment.
+    /// The white space, `//` comment and line break that end the current line; empty if the line has anything else left.
     private static func restOfLine(_ text: ArraySlice<UInt8>) -> ArraySlice<UInt8> {
         var rest = text.drop { $0 == 0x20 || $0 == 0x09 }
         if rest.starts(with: "//".utf8) { rest = rest.drop { $0 != 0x0a && $0 != 0x0d } }

@@ -127,7 +127,7 @@ extension Configuration {
     private func readHeaderEdits(_ section: ConfigurationSection, into upstream: inout Upstream) {
         upstream.singleSignature = section.boolean("singleSignature")
         for field in fields(section, "defaultHeaders") {
-            // These fields are added after signing and after the decision about SMTPUTF8.
+            // Allow only ASCII `X-` fields, because they are added after DKIM signing and after the decision about SMTPUTF8.
             if !field.name.lowercased().hasPrefix("x-") || !field.value.allSatisfy(\.isASCII) {
                 section.error("defaultHeaders", "\(field.name): expected a name that starts with X-, and ASCII text")
             }

@@ -18,7 +18,7 @@ struct JSON5: Sendable {
         var value: JSON5
     }
 
-    /// Counted from 1; columns in bytes.
+    /// A position in the text. Lines and columns are counted from 1, and columns are in bytes.
     struct Place: Hashable, Sendable {
         var line: Int
         var column: Int

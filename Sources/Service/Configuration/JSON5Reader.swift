@@ -24,7 +24,7 @@ struct JSON5Reader {
         return value
     }
 
-    /// Like `read`, for a file that should hold an object. Its errors do not quote a password file that was named by mistake.
+    /// Like `read`, for a file that should hold an object. Errors do not quote other content, in case a password file was named.
     static func read(file bytes: [UInt8]) throws(JSON5Error) -> JSON5 {
         do { return try read(bytes) } catch {
             guard !bytes.isEmpty, !bytes.contains(UInt8(ascii: "{")) else { throw error }

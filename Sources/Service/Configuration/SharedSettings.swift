@@ -28,8 +28,8 @@ extension ConfigurationText {
     /// This node's file with the shared settings of another file.
     package func adoptingSharedSettings(of other: Self) throws(ConfigurationProblem) -> Self {
         var result = self
-        // A service that listens on a wildcard address is copied to all nodes, so remove it too if the applied file lacks it. A
-        // file without a node name has only shared settings, and removes no service.
+        // A service that listens on a wildcard address is copied to all nodes, so also remove it when the applied file
+        // lacks it. An applied file without a node name has only shared settings, so it removes no service.
         if other.nodeName != nil {
             result.children.removeAll {
                 $0.key != "cluster" && $0["listen"]?.isWildcard == true && other[$0.key] == nil
@@ -126,8 +126,8 @@ extension ConfigurationText {
             return isOutside || name.utf8.contains { $0 == 0 || $0 == UInt8(ascii: "$") } ? nil : name
         }
 
-        /// The path to open; nil unless the file is in the configuration's directory. A symbolic link must not lead out of
-        /// it, because the node's user could plant one for root to read.
+        /// The path to open; nil unless the file is in the configuration's directory. Symbolic links that lead out of
+        /// the directory are refused, because the node's user could plant one to make root read another file.
         package func location(beside configuration: String) -> String? {
             let directory = parentDirectory(of: configuration)
             let (location, real) = (resolve(path, directory), FileAccess.resolved(resolve(".", directory)))

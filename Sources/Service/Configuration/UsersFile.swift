@@ -62,7 +62,7 @@ package enum UsersFile {
             ? nil : "expected a name of up to 128 bytes without spaces, commas or control characters"
     }
 
-    /// Rejects a hash in the notation of Baton, crypt(3), Dovecot or LDAP. Hashed again, it would lock its user out.
+    /// Rejects a password that is already a hash (Baton, crypt(3), Dovecot or LDAP). Hashing it again would lock the user out.
     package static func problem(ofPassword text: String) -> String? {
         let crypt = /SCRAM-SHA-\d+\$\d+:|\$(?:[1567]|2[abxy]?|g?y|apr1|argon2i?d?|scrypt|pbkdf2[-\w]*)\$.{22}/
         let scheme = /(?i)\{[-\w]{0,12}(?:CRYPT|SHA|MD5|ARGON2|PBKDF2)[-.\w]{0,12}\}.{13}/

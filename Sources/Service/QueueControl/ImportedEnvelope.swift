@@ -3,7 +3,7 @@ package import Submission
 
 extension ImportedMessage {
     private static let maximumText = 1000
-    /// Far more than the limits on tags and labels allow.
+    /// The limit on the total bytes of stored fields. It is far above what the limits on tags and labels allow.
     private static let maximumFields = 256 << 10
 
     /// Validates the envelope of an imported or restored message, which bypassed the SMTP parser but ends up in SMTP commands.

@@ -2,8 +2,8 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 
-/// Queue actions during a rolling upgrade. Version 0.1.0 matches addresses as substrings and acts on whole messages,
-/// so it never gets the filter: it gets the IDs of the messages in which the filter selects every affected recipient.
+/// Queue actions during a rolling upgrade. Version 0.1.0 matches addresses as substrings and acts on whole messages. So instead of
+/// the filter, such a node gets the IDs of those messages in which the filter selects every affected recipient.
 extension QueueService {
     func act(_ asked: ActionRequest, atOlder node: String) async -> ActionAnswer? {
         let (filter, ids) = (asked.filter ?? .init(), asked.ids ?? [])
@@ -38,7 +38,7 @@ extension QueueService {
 }
 
 extension ActionRequest.Filter {
-    /// False for a message that an older node listed because of a substring match.
+    /// Whether `from` and `to` really match the message. An older node also lists messages that match only as a substring.
     func matchesAddresses(of message: MessageAnswer) -> Bool {
         let sender = message.sender.isEmpty ? "<>" : message.sender
         if let from, !SearchPattern(address: from).matches(sender) { return false }

@@ -4,10 +4,10 @@ package import Node
 package import NodeServices
 internal import Primitives
 
-/// Commands on messages. Each goes to the owner of its message's journal. Without an owner, the outcome is `tryAgain`
-/// (`queue.md`, 'Commands').
+/// Commands on messages. Each command goes to the node that owns the message's journal. If the journal has no owner,
+/// the outcome is `tryAgain` (`queue.md`, 'Commands').
 extension QueueService {
-    /// Commands in progress at once: each waits for the disk, and many share one sync.
+    /// The number of commands that run concurrently. Each waits for the disk, and concurrent commands share one sync.
     private static let inFlight = 64
     /// How long a cancelled message can be restored.
     private static let restorable = Duration.hours(24)
@@ -56,7 +56,7 @@ extension QueueService {
         return answer
     }
 
-    /// Discards the kept copies of a sender's mail, which a provider's block would otherwise send through another upstream.
+    /// Discards a sender's kept, unconfirmed mail. Otherwise a provider's block could cause a resend through another upstream.
     package func cancelKept(of scope: SenderScope, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
         var (action, filter) = (ActionRequest(verb: Command.Verb.cancel.rawValue), ActionRequest.Filter())
         (filter.sender, filter.state) = (scope, MessageStatus.State.unconfirmed.rawValue)
@@ -142,10 +142,10 @@ extension QueueService {
         }
     }
 
-    /// Has one node act on the messages that it owns; nil when it does not respond.
+    /// Asks one node to act on the messages that it owns; nil if the node does not respond.
     private func act(_ asked: ActionRequest, at node: String) async -> ActionAnswer? {
         if await node == services.state.facts().name, let verb = Command.Verb(rawValue: asked.verb) {
-            // Only an invalid filter or id is an error, and both were checked when the messages were found.
+            // Ignore errors: only an invalid filter or id throws, and both were validated when the messages were looked up.
             return try? await actHere(asked, verb)
         }
         let isExact = asked.filter?.needsExactMatching == true
@@ -179,7 +179,7 @@ extension QueueService {
         return answer
     }
 
-    /// Sends an action to the owner of these messages. Those that it no longer has count as `tryAgain`.
+    /// Sends an action to the owner of these messages. Messages that the owner no longer has count as `tryAgain`.
     package func forward(_ owner: String, _ ids: [String], _ asked: ActionRequest, into answer: inout ActionAnswer)
         async
     {
@@ -228,7 +228,7 @@ extension QueueService {
             if named > 1 { throw ServiceError("\(id) matches \(named) message ids; give more characters", .conflict) }
             if named == 0 { unknown = unknown ?? id }
         }
-        // Checked last, because an ambiguous prefix ends the listing early.
+        // Report unknown ids last: an ambiguous prefix ends the listing early, which makes later ids look unknown.
         guard let unknown else { return }
         throw ServiceError(
             "no \(kind) message has the id \(unknown)\(PeerAnswers.note(silent: found.silent))", .notFound)

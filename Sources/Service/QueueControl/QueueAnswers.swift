@@ -101,14 +101,14 @@ package struct ActionRequest: Codable, Hashable, Sendable {
         package var state: String?
         package var olderThan: String?
         package var uncertain: Bool?
-        /// Only between nodes, for bulk actions on the mail of a held sender.
+        /// Selects the mail of a held sender for a bulk action. Used only in requests between nodes.
         package var sender: SenderScope?
 
         package init() {}
 
         package var isEmpty: Bool { self == Filter() }
 
-        /// Version 0.1.0 would apply an action with this filter to mail that the filter does not select.
+        /// Whether version 0.1.0 would apply an action with this filter to mail that the filter does not select.
         package var needsExactMatching: Bool { [to, from, client, provider, upstream, state].contains { $0 != nil } }
     }
 
@@ -147,10 +147,10 @@ package struct ActionAnswer: Codable, Hashable, Sendable {
     package var outcomes: [String: Int]
     /// The outcomes of the first thousand messages.
     package var messages: [Outcome]
-    /// The matching messages beyond the limit of one request, which has to be repeated for them.
+    /// The number of matching messages beyond the limit of one request. Repeat the request to act on them.
     package var remaining: Int
     package var silent: [String]
-    /// Between nodes, for the audit log: all messages that were changed, or may have been.
+    /// The ids of all messages that were or may have been changed. Sent only between nodes, for the audit log.
     package var affected: [String]?
 }
 
@@ -159,7 +159,7 @@ package struct DialogueAnswer: Codable, Hashable, Sendable {
     package struct Transaction: Codable, Hashable, Sendable {
         package struct Line: Codable, Hashable, Sendable {
             package var time: String
-            /// `baton`, `upstream`, or `note` in place of content, logins and TLS handshakes.
+            /// The speaker: `baton` or `upstream`, or `note` for a line that replaces message content, a login or a TLS handshake.
             package var from: String
             package var text: String
         }
@@ -226,7 +226,7 @@ package struct TraceAnswer: Codable, Hashable, Sendable {
     package var feedback: Feedback?
     /// The application's labels, as `name=value`; nil if it has none.
     package var labels: [String]?
-    /// Nil once the message is finished.
+    /// The message's entry in the queue; nil once the message is finished.
     package var message: MessageAnswer?
     package var events: [Event]
     /// The nodes that have a trace of it.

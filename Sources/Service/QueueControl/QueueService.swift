@@ -6,7 +6,7 @@ package import Primitives
 /// Which node owns each journal, as this node sees it.
 struct Owners {
     private let me: String
-    /// Nil for a journal that nobody owns now.
+    /// The owner of each journal; the value is nil while a journal has no owner.
     private var owners: [JournalID: String?] = [:]
     private var firstHolder: [JournalID: String] = [:]
 
@@ -25,10 +25,10 @@ struct Owners {
         }
     }
 
-    /// This node is responsible for a message whose journal has been retired meanwhile.
+    /// The node that owns the message's journal, or nil. If the journal has since been retired, this node counts as the owner.
     func owner(of message: MessageStatus) -> String? { owners[message.journal] ?? me }
 
-    /// Several nodes list the messages of a journal without an owner; where counts are summed, only one of them may count them.
+    /// Whether this node counts the message in cluster totals: as its owner or, if it has none, as the first live holder by name.
     func countsHere(_ message: MessageStatus) -> Bool {
         guard let owner = owner(of: message) else { return me <= firstHolder[message.journal] ?? me }
         return owner == me
@@ -99,7 +99,7 @@ package struct QueueService: Sendable {
         }
         let all = [own] + others.map(\.answer)
         let doubles = all.reduce(0) { $0 + $1.messages.count } - merged.count
-        // End the merged page where the first node's page ends, because that node's later messages are not known yet.
+        // End the merged page at the earliest end of any node's page, because that node's later messages are not known yet.
         let end = all.compactMap(\.next).min()
         let messages = merged.values.filter { $0.id <= end ?? $0.id }.sorted { $0.id < $1.id }
         return QueueListAnswer(
@@ -155,7 +155,7 @@ package struct QueueService: Sendable {
         return answer
     }
 
-    /// The whole message in memory, which `smtp.maximumMessageSize` bounds.
+    /// Reads the whole message into memory. `smtp.maximumMessageSize` bounds its size.
     package func content(_ prefix: String) async throws(ServiceError) -> [UInt8] {
         let message = try await self.message(prefix)
         let me = await services.state.facts().name

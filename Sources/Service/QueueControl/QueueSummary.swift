@@ -58,7 +58,7 @@ extension QueueSummaryAnswer.Key {
         case .upstream: recipient.upstream.isEmpty ? "-" : recipient.upstream
         case .state: recipient.state
         case .reply:
-            // `451 4.7.1 greylisted, come back in 300 s` and similar replies differ each time, so only the codes count.
+            // Group by the codes only, because the text varies in replies such as `451 4.7.1 greylisted, come back in 300 s`.
             recipient.lastReply.isEmpty ? "-" : codes(recipient.lastReply)
         }
     }
@@ -83,7 +83,7 @@ extension QueueSummaryAnswer {
             sum.recipients += row.recipients
             sum.bytes += row.bytes
             sum.oldestSeconds = max(sum.oldestSeconds, row.oldestSeconds)
-            // Each node backs off for itself: the first one's state is shown.
+            // Each node has its own back-off state, so show that of the first node that has one.
             sum.state = sum.state ?? row.state
             rows[row.key] = sum
         }

@@ -28,7 +28,7 @@ package struct SuppressionAnswer: Codable, Hashable, Sendable {
     }
 }
 
-/// `GET /api/v1/suppressions`, by address.
+/// `GET /api/v1/suppressions`. The entries are sorted by address.
 package struct SuppressionsAnswer: Codable, Hashable, Sendable {
     package var matched: Int
     package var suppressions: [SuppressionAnswer]
@@ -42,7 +42,7 @@ package struct SuppressionsAnswer: Codable, Hashable, Sendable {
     }
 }
 
-/// `POST /api/v1/suppressions`: adds, or replaces what is there. `POST /api/v1/suppressions/remove` looks at `address` only.
+/// The body of `POST /api/v1/suppressions`, which adds or replaces entries, and of its `/remove`, which reads only `address`.
 package struct SuppressionsRequest: Codable, Hashable, Sendable {
     package struct Entry: Codable, Hashable, Sendable {
         package var address: String

@@ -3,7 +3,7 @@ package import Node
 package import NodeServices
 package import Primitives
 
-/// The suppression list. Every node has all of it, so no other node is asked.
+/// Reads and changes the suppression list. Every node has the whole list, so no peer is queried.
 package struct SuppressionService: Service {
     package let services: NodeServices
     package let caller: Caller
@@ -12,7 +12,7 @@ package struct SuppressionService: Service {
 
     /// The most entries in one request, since they are written atomically.
     package static let maximumSuppressions = 10_000
-    /// With `count=false`, a page ends after this many steps of a scan, so that it arrives in time however few entries match.
+    /// With `count=false`, a page ends after this many scan steps, so that the response is timely even if few entries match.
     private static let scansPerPage = 100
 
     package func list(_ filter: SuppressionFilter, after: String, limit: Int, isCounted: Bool)
@@ -49,7 +49,7 @@ package struct SuppressionService: Service {
         return answer
     }
 
-    /// Whether mail to this address is suppressed, by itself or by its domain.
+    /// The entry that suppresses mail to this address or to its domain. Throws if there is none.
     package func find(_ address: String) async throws(ServiceError) -> SuppressionAnswer {
         let domain = address.split(atLast: "@").map { "@" + $0.after } ?? address
         let found = try await SuppressionSource(services)

@@ -35,7 +35,7 @@ package enum SuppressionSource {
         return try await store.records([key]).available().contains { !$0.isVisible(at: now) }
     }
 
-    /// The next page of entries by lower-case address, and the next call's cursor. Addresses without `part` may be omitted.
+    /// Returns the next page of entries, sorted by lower-case address, and a cursor. May omit addresses that do not contain `part`.
     func scan(
         after: String, containing part: String, at now: WallTime
     ) async throws(ServiceError) -> (records: [ClusterRecord], next: String?) {

@@ -2,7 +2,7 @@ internal import MailHistory
 internal import Primitives
 
 extension TraceAnswer {
-    /// An empty trace, for a message of which only notes remain.
+    /// An empty trace, for a message that is no longer in any journal but still has notes in the history.
     init(of id: MessageID) {
         self.init(
             id: id.description, accepted: id.ulid.time.rfc3339, sender: "", recipients: [], bytes: 0, messageId: "",

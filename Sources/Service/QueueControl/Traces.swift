@@ -57,7 +57,7 @@ extension TraceAnswer {
             }, knownBy: [], silent: [])
     }
 
-    /// Copies of a journal hold the same frames, so equal events are merged. A copy that lags has fewer events.
+    /// Merges the nodes' traces and drops duplicate events, because the copies of a journal hold the same frames unless they lag.
     static func merged(_ traces: [TraceAnswer]) -> TraceAnswer? {
         // A trace without recipients consists of feedback only, so it cannot be the base.
         func rank(_ trace: TraceAnswer) -> (Int, Int) {
@@ -69,7 +69,7 @@ extension TraceAnswer {
         all.feedback = feedback.isEmpty ? nil : feedback.reduce(into: TraceAnswer.Feedback()) { $0.add($1) }
         var seen = Set(all.events)
         for trace in traces {
-            // Trust only copies with additional events: a lagging copy may show the message as delivered despite a later resend.
+            // Use the delivery state only of a copy with extra events: a lagging copy may show `delivered` despite a resend.
             if trace.events.contains(where: { $0.recipient == nil && !seen.contains($0) }) {
                 all.delivered = max(all.delivered, trace.delivered)
                 all.finished = all.finished || trace.finished

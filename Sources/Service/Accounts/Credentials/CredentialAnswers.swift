@@ -11,15 +11,15 @@ package struct CredentialRequest: Codable, Sendable {
     package var replace: Bool?
     package var by: String?
 
-    // For keys.
-    /// The application's existing key; nil generates one.
+    // The fields from here to `smtp` apply only to API keys.
+    // `key` is the application's existing key; if it is nil, Baton generates one.
     package var key, accessKeyId: String?
     /// Creates a key for Amazon SES clients. Its secret is stored unhashed, because verifying their signatures needs it.
     package var ses: Bool?
     package var smtp: Bool?
 
-    // For users.
-    /// The client's existing password; nil generates one.
+    // The fields from here to `newPassword` apply only to SMTP users.
+    // `password` is the client's existing password; if it is nil, Baton generates one.
     package var password: String?
     package var maximumMessageSize: UInt64?
     package var providerHeaders, newPassword: Bool?
@@ -68,10 +68,10 @@ package struct CredentialAnswer: Codable, Sendable {
     package var priority, tracking, expires, by, at: String?
     /// Newest first. Nil from older nodes.
     package var secrets: [Secret]?
-    // For keys.
+    // This field and `smtp` are set only for API keys.
     package var accessKeyId: String?
     package var smtp: Bool?
-    // For users.
+    // This field and the next two are set only for SMTP users.
     package var source: CredentialSource?
     package var maximumMessageSize: UInt64?
     package var providerHeaders: Bool?

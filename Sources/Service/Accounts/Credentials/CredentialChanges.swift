@@ -57,7 +57,7 @@ extension Credential {
         }
         var expiring = CredentialRequest(name)
         expiring.expires = asked.expires
-        // Cap this at the current expiry, so that extending the credential does not revive an old secret.
+        // Old secrets expire no later than the credential's current expiry, so that extending the credential does not revive them.
         let end = min((now + keep).milliseconds, terms?.expires ?? .max)
         try apply(expiring, at: now)
         var old = terms?.oldSecrets ?? []

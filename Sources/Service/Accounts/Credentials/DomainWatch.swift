@@ -9,8 +9,8 @@ internal import SMTP
 internal import Submission
 internal import Synchronization
 
-/// Looks up the DNS records of DKIM keys. It activates a pending key once it is published, and reports a signing key that is
-/// not. Keys of the configuration are looked up only for a listing.
+/// Looks up the DNS records of DKIM keys. Activates a pending key once its record is published, and reports a signing key whose
+/// record is missing or wrong. Keys from the configuration file are looked up only when the domains are listed.
 package final class DomainWatch: Sendable {
     struct Check: Sendable {
         var state: DomainsAnswer.DNSState
@@ -40,7 +40,7 @@ package final class DomainWatch: Sendable {
 
     func check(of key: DomainKey) -> Check? { state.withLock { $0.checks[key.identity] } }
 
-    /// Has `run` look up all keys for a listing, and waits at most 3 s for the results.
+    /// Asks `run` to look up all keys for a listing, and waits at most 3 s for the results.
     func refresh() async {
         let wanted = state.withLock {
             $0.requested += 1
@@ -88,7 +88,7 @@ package final class DomainWatch: Sendable {
         state.withLock { $0.problems = Array(problems.prefix(20)) }
     }
 
-    /// If the write fails, the next review repeats it, and `status` shows the cause.
+    /// Activates the keys. If the write fails, the next review retries it, and `status` shows the cause.
     private func activate(_ keys: [ManagedKey]) async {
         guard !keys.isEmpty else { return }
         let time = await services.state.time().rfc3339

@@ -6,7 +6,7 @@ internal import Primitives
 internal import SMTP
 internal import Submission
 
-/// Every node has all stored DKIM keys, so no other node is asked.
+/// Operations on DKIM keys. Every node has all stored keys, so reading them needs no request to another node.
 extension CredentialService {
     private var fileKeys: [DomainKey] { services.relay.presentConfiguration.domainKeys.all }
 
@@ -30,7 +30,7 @@ extension CredentialService {
     package func addDomain(_ asked: DomainRequest) async throws(ServiceError) -> DomainsAnswer.Domain {
         let domain = try Self.domain(asked.name ?? "")
         try await requireFinalizedCluster(for: "cluster-wide domains")
-        // The records' names suffice. Decoding a thousand keys would take far longer than the rest of the request.
+        // Read only the records' names: decoding a thousand DKIM keys would take far longer than the rest of the request.
         let names = await services.records.records(prefix: StoredDomainKey.prefix).map(\.key)
         let known = Set(names.compactMap { $0.removing(prefix: StoredDomainKey.prefix)?.split(atFirst: "/")?.before })
         guard !known.contains(domain) else {
@@ -95,7 +95,7 @@ extension CredentialService {
         guard asked.key == nil || asked.selector != nil else {
             throw ServiceError("selector: an existing key needs the selector under which it is published")
         }
-        // The random part keeps a selector from being used again while resolvers still cache its record.
+        // The random suffix prevents the reuse of a selector whose old record resolvers may still cache.
         let selector =
             asked.selector?.lowercased()
             ?? "baton\(now.rfc3339.prefix(7).filter(\.isNumber))-\(hexadecimal(randomBytes(2)))"

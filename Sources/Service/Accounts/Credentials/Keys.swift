@@ -6,7 +6,7 @@ internal import Submission
 extension CredentialService {
     private static let minimumKey = 16
 
-    /// Every node has all keys, so no other node is asked.
+    /// Lists the API keys from this node's records. Every node has all keys, so no peer is queried.
     package func keys() async -> KeysAnswer { await KeysAnswer(keys: describe(services.stored(SendingKey.self))) }
 
     package func addKey(_ asked: CredentialRequest) async throws(ServiceError) -> SavedCredential {

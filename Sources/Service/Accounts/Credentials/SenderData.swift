@@ -66,7 +66,7 @@ extension CredentialService {
             let result = try await QueueService(services, reach: .cluster).act(action, for: caller)
             (answer.queued, answer.silent) = (result.matched, result.silent)
             answer.held = ["done", "nothingToDo"].reduce(0) { $0 + result.outcomes[$1, default: 0] }
-            // A dead node's mail is counted by its replicas, as long as at least one of them responded.
+            // The replicas of a dead node's journals count its mail, provided that at least one replica responded.
             let hasCopies = result.silent.count < services.relay.presentConfiguration.cluster.replicas
             let missing = result.silent.filter { !hasCopies || live.contains($0) }
             if answer.queued > answer.held || !missing.isEmpty {

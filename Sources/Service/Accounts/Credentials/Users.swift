@@ -4,7 +4,7 @@ package import NodeServices
 internal import Primitives
 internal import Submission
 
-/// Every node has all stored users, so no other node is asked.
+/// Operations on SMTP users. Every node has all stored users, so reading them needs no request to another node.
 extension CredentialService {
     private var fileUsers: [String: User] { services.relay.presentConfiguration.smtp.users }
 
@@ -82,7 +82,7 @@ extension StoredUser {
     /// If `given` is nil, generates a password and returns it.
     fileprivate mutating func setPassword(_ given: String?) throws(ServiceError) -> String? {
         if let problem = given.flatMap(UsersFile.problem(ofPassword:)) { throw ServiceError("password: \(problem)") }
-        // Some printers accept no more than 30 characters.
+        // Generate only 24 characters, because some printers accept passwords of at most 30.
         let new = given ?? CredentialService.randomText(24)
         guard let hash = StoredPassword(new, after: password) else {
             throw ServiceError(

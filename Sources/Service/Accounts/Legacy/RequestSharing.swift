@@ -8,7 +8,7 @@ internal import Primitives
 
 /// Replicates `requests.db` before cluster version 3.
 ///
-/// In a large cluster an entry is sent at once only to its key's home nodes, which the others query (`NodeKeyLookups.swift`).
+/// In a large cluster, a new entry is pushed only to its key's home nodes, which the other nodes query (`NodeKeyLookups.swift`).
 extension SendingBackend {
     private static let path = "/api/v1/requests"
 
@@ -45,10 +45,10 @@ extension SendingBackend {
         return await .json(services.idempotencyLog.entries(since: WallTime(milliseconds: since)))
     }
 
-    /// Fetches the entries that this node lacks: missed while it was down, lost with its disk, or sent only to their home nodes.
+    /// Fetches the entries that this node missed while it was down, lost with its disk, or never got because it is not a home node.
     package func catchUpRequests() async {
         let dayAgo = Clock.wall() + .days(-1)
-        // Missed entries can be a little older than the newest one here.
+        // Go back an extra hour, because a missed entry can be slightly older than this node's newest entry.
         let newest = await services.idempotencyLog.entries(since: dayAgo).first.map {
             WallTime(milliseconds: $0.at) + .hours(-1)
         }

@@ -59,7 +59,7 @@ extension AdminAPI {
         return DoneAnswer(text: "\(node) is back in service")
     }
 
-    /// Removes a node permanently, so that no other waits for it. A running node would rejoin at once.
+    /// Removes a node permanently, so that the others stop waiting for it. Refuses a running node, which would rejoin immediately.
     func forget(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }

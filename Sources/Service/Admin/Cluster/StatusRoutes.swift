@@ -68,7 +68,7 @@ extension AdminAPI {
             all.silent = peers.silent
         }
         all.events.sort { ($0.time, $0.node, $0.sequence) < ($1.time, $1.node, $1.sequence) }
-        // A restarted node counts from 1 again, so its new position may be lower than the old one.
+        // A restarted node numbers its events from 1 again, so take its new sequence number even if that is lower than the old one.
         let newest = Dictionary(all.events.map { ($0.node, $0.sequence) }, uniquingKeysWith: max)
         let last = after.merging(newest) { _, new in new }
         all.cursor = last.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }.joined(separator: ",")
@@ -96,7 +96,7 @@ extension NodeServices {
     func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
         guard !status.peers.isEmpty else { return [:] }
         let question = HTTPRequest(method: "GET", path: "/api/v1/time")
-        // Read just before the request, because the time in `status` is already old.
+        // Read the clock just before the request, because the time in `status` is already stale.
         let now = await state.systemTime()
         let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
         var offsets: [String: Double] = [:]

@@ -33,7 +33,7 @@ package actor ConfigurationFiles {
     /// Puts a configuration into effect, or only checks that this is possible.
     package typealias Activation = @Sendable (Configuration, _ isCheck: Bool) async throws -> ReloadOutcome
 
-    /// The content of `FILE.rollback`: what the last `config apply` replaced.
+    /// The content of `FILE.rollback`: the configuration that the last `config apply` replaced.
     private struct Undo: Codable {
         let revision: ConfigurationRevision
         let written: Data
@@ -57,7 +57,7 @@ package actor ConfigurationFiles {
 
     nonisolated var node: String { handle.configuration.node.name }
 
-    /// If the file is invalid, the old configuration stays in effect unchanged.
+    /// Reloads the configuration file. If the file is invalid, the old configuration stays in effect unchanged.
     package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await inTurn { await self.load() } }
 
     func perform(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
@@ -86,7 +86,7 @@ package actor ConfigurationFiles {
 
     var revision: ConfigurationRevision { undo?.revision ?? .init() }
 
-    /// A damaged file counts as missing, so that it cannot block further changes.
+    /// The content of the rollback file. A damaged file counts as missing, so that it cannot block further changes.
     private var undo: Undo? {
         (try? readFile(path + ".rollback")).flatMap { try? JSONDecoder().decode(Undo.self, from: Data($0)) }
     }
@@ -159,7 +159,7 @@ package actor ConfigurationFiles {
         return answer
     }
 
-    /// Stages the rollback file first and the configuration last, so that a node that dies midway can start and roll back.
+    /// Stages the rollback file first and the configuration last, so that a node that crashes midway can still start and roll back.
     private func stage(
         _ step: ConfigurationStep, _ new: ConfigurationSnapshot?, _ staged: inout StagedFiles,
         _ answer: inout ConfigurationAnswer.Node

@@ -97,7 +97,7 @@ extension AdminAPI {
         return await [own] + others + peers.silent.map { .init($0, .missed, error: "no response") }
     }
 
-    /// Fetches the configuration from the step's origin, because only responses may exceed the size of a peer message.
+    /// Performs a step for a peer. Fetches the configuration from that peer, because a request between nodes is too small for it.
     func performConfigurationStep(_ request: HTTPRequest) async throws -> ConfigurationAnswer.Node {
         let (step, files): (ConfigurationStep, _) = try (request.json(like: "a step"), configurationFiles())
         guard step.action == .apply else { return await files.perform(step, nil) }

@@ -61,7 +61,7 @@ extension AdminAPI {
             }
         }
         remains += await look(in: "the suppression list") { () throws(ServiceError) in
-            // Ignore a suppression of the whole domain, because it does not contain the address.
+            // Ignore a suppression of the whole domain, because that entry does not contain the address.
             let entry = try await SuppressionService(services, for: caller).find(address)
             guard asciiSpelling(of: entry.address) == asciiSpelling(of: address) else { return nil }
             return "a suppression list entry: baton suppressions remove \(quoted)"

@@ -25,7 +25,7 @@ extension AdminAPI {
             case "to": query.to = value
             case "from": query.from = value
             case "subject":
-                // SQLite limits a query's conditions, and only 255 bytes of a subject are stored.
+                // Limit the length, because SQLite limits the conditions in a query and only 255 bytes of a subject are stored.
                 guard value.utf8.count <= 500 else {
                     throw ServiceError("subject: longer than 500 bytes; give fewer words")
                 }
@@ -105,7 +105,7 @@ extension AdminAPI {
             query.since = WallTime(rfc3339: "\(month)-01T00:00:00.000Z") ?? query.since
         }
         guard query.since < query.until else { throw ServiceError("since: must be earlier than until") }
-        // Totals are stored by the hour.
+        // Round the start down, because totals are stored by the hour.
         let unit = query.by.resolution
         query.since = WallTime(milliseconds: query.since.milliseconds / unit * unit)
         let length = query.until.milliseconds - query.since.milliseconds

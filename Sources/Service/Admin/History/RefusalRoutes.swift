@@ -64,7 +64,7 @@ extension AdminAPI {
         return notes
     }
 
-    /// A note for the operator; nil if a key or user has this name.
+    /// A warning that no key or user has this name; nil if one does.
     func unknownSender(_ name: String) async -> String? {
         guard !services.relay.keys.has(name: name), services.relay.presentConfiguration.smtp.users[name] == nil,
             await !services.stored(StoredUser.self).contains(where: { $0.name == name })
@@ -74,7 +74,7 @@ extension AdminAPI {
 
     func reportWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {
         let answer = try await report(request)
-        // Refused mail has no provider, upstream or tag, and is counted by the hour.
+        // Omit refusals if the report cannot cover them: they have no provider, upstream or tag, and are counted by the hour.
         guard !isPeer, answer.by != "minute", ["provider", "upstream", "tag"].allSatisfy({ request.value($0) == nil }),
             let since = WallTime(rfc3339: answer.since), let until = WallTime(rfc3339: answer.until)
         else { return answer }

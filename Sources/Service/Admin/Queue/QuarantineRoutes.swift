@@ -9,7 +9,7 @@ internal import QueueControl
 /// The quarantine's routes. Crash records are replicated, so they are read locally. Releasing or cancelling a message is
 /// forwarded to the node that owns it.
 extension AdminAPI {
-    /// This API behind the quarantine's request filter. The quarantine routes are exempt, so the operator can always release.
+    /// This API behind the quarantine's request filter. The quarantine routes are exempt, so that an operator can always use them.
     var guarded: some HTTPService {
         QuarantineGuard(self, services.state.quarantine, stage: "admin") {
             $0.path.hasPrefix(bytes: "/api/v1/quarantine") ? nil : $0.client

@@ -16,7 +16,7 @@ extension AdminAPI {
     func act(_ request: HTTPRequest) async throws(ServiceError) -> ActionAnswer {
         let example = #"{"verb": "retry", "ids": ["01J…"]}"#
         let asked: ActionRequest = try request.json(like: example)
-        // Ignoring a misspelled key would select more mail than was meant.
+        // Reject unknown filter keys, because ignoring a misspelled one would select more mail than intended.
         if let key = try (request.json(like: example) as FilterKeys).unknown, !(isPeer && key == "sender") {
             throw ServiceError("filter: unknown key \(key); expected \(FilterKeys.known.joined(separator: ", "))")
         }

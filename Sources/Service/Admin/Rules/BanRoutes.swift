@@ -5,7 +5,7 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 
-/// Every node has all bans, so no other node is asked.
+/// The routes for login bans. Every node has all bans, so no peer is queried.
 extension AdminAPI {
     func bans() async -> BansAnswer {
         let bans = await services.records.records(prefix: Ban.prefix).compactMap { Ban($0) }

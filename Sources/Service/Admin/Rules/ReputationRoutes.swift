@@ -22,7 +22,7 @@ extension AdminAPI {
         let rule = MailRule(.sender(scope), .hold, by: caller.name, reason: caller.reason, at: status.time)
         try await confirm(services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.words)"), request)
         var text = "queued and new mail \(scope.words) is held"
-        // Only a warning, because a removed sender may still have queued mail.
+        // Only warn about an unknown sender, because a removed sender may still have queued mail.
         if let name = scope.user, let note = await unknownSender(name) {
             text += "; warning: \(note). To undo the hold: baton reputation release \(scope.options)"
         }
@@ -50,8 +50,8 @@ extension AdminAPI {
                 if kept.outcomes["done", default: 0] < kept.matched { isComplete = false }
             }
         }
-        // Remove the hold rules only after acting on their mail, so that `status` still shows the problem after a failure.
-        // Cancelling also covers deferred mail, because a rule does not hold it until its next try.
+        // Remove the hold rules only after acting on their mail, so that `status` still shows the problem after a failure. Cancel
+        // deferred mail as well as held mail, because a rule holds a deferred message only at its next attempt.
         isComplete =
             try await act(
                 verb, on: scopes, onlyHeld: verb == .release, isDryRun: isDryRun, request, &answer) && isComplete

@@ -6,7 +6,7 @@ internal import Node
 internal import NodeServices
 internal import Primitives
 
-/// Administrative rules for future mail: who is suspended, which destinations are held or redirected. Every node has all of them.
+/// The routes for rules on future mail: suspended senders, and held or redirected destinations. Every node has all rules.
 extension AdminAPI {
     func rules() async -> RulesAnswer { RulesAnswer(rules: await services.state.status().rules.map(RuleAnswer.init)) }
 

@@ -24,7 +24,7 @@ extension AdminAPI {
         var query = AuditLog.Query()
         query.limit = 1
         guard case .success(let newest) = await services.audit.find(query) else { return }
-        // Entries that it missed may be older than the newest one that it has.
+        // Go back an extra day, because a missed entry may be older than this node's newest entry.
         let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
         var question = HTTPRequest(method: "GET", path: "/api/v1/audit")
         question.query = [(name: "limit", value: "\(AdminAPI.page)"), (name: "scope", value: "local")]

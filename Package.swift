@@ -108,7 +108,7 @@ let queue = layer(
 let simulation = layer(
     "Simulation",
     part("Simulator", "Primitives Crashes SMTP Journal Cluster Routing Node"),
-    program("simulate", "Simulator Cluster Primitives"))
+    program("simulate", "Simulator Cluster Primitives CJemalloc"))
 
 let service = layer(
     "Service",

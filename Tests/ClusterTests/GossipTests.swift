@@ -43,7 +43,7 @@ struct GossipTests {
     func manyUpstreams() {
         var a = Gossip(me: Self.ids[0], incarnation: 1, at: Self.at(0))
         var b = Gossip(me: Self.ids[1], incarnation: 1, at: Self.at(0))
-        let kinds = ["health", "failures", "reputation", "confirmations", "limits", "own"]
+        let kinds = ["health", "failures", "reputation", "confirmations", "own"]
         for kind in kinds { for upstream in 0..<64 { b.set("\(kind)/\(upstream)", to: [1]) } }
         a.merge(b.deltas(for: a.digest()), at: Self.at(1))
         #expect(a.values(of: Self.ids[1]).count == 64 * kinds.count)

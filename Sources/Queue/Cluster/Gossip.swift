@@ -34,7 +34,7 @@ package struct Gossip: Sendable {
     static let maximumValue = 1 << 20
     /// The most nodes that are tracked; further ones are ignored. No real cluster has that many.
     static let maximumNodes = 1024
-    /// The most keys per node. Each of up to 64 upstreams has five, and about a dozen more describe the node.
+    /// The most keys per node. Each of up to 64 upstreams has four, and about a dozen more describe the node.
     static let maximumRecords = 512
 
     private struct Known: Sendable {

@@ -128,6 +128,8 @@ package struct Replica: Sendable {
         if case .owning(let ownership) = role { ownership.owner } else { nil }
     }
 
+    var ownedEpoch: UInt64? { owner?.epoch }
+
     /// The time left on this node's lease, or on its promise to another node; nil if there is none or it never expires.
     package func leaseLeft(at now: Instant) -> Duration? {
         if let owner { return owner.leaseEnd.map { max(.zero, $0 - now) } }

@@ -10,6 +10,14 @@ package struct ReplicaTable: Sendable {
     /// Copies of all replicas.
     package var values: [Replica] { places.compactMap { $0.address.pointee } }
 
+    /// Visits the journals that this node owns, without copying their replicas.
+    package func forEachOwned(_ body: (JournalID, [ReplicaID], _ epoch: UInt64) -> Void) {
+        for (id, place) in zip(keys, places) {
+            guard let epoch = place.address.pointee?.ownedEpoch else { continue }
+            body(id, place.address.pointee?.replicas ?? [], epoch)
+        }
+    }
+
     package subscript(journal: JournalID) -> Replica? {
         unsafeAddress { UnsafePointer((index(of: journal).map { places[$0] } ?? absent).address) }
         // Keep a single `yield`: an accessor with two is never inlined, and allocates its coroutine frame on each call.

@@ -116,10 +116,10 @@ extension Simulation {
     /// Inspects a node after it has handled an event: which journals it owns, and what it considers committed.
     func observe(_ machine: Machine) {
         guard machine.node != nil else { return }
-        var owned: [(id: JournalID, replicas: [ReplicaID], owner: JournalOwner)] = []
+        var owned: [(id: JournalID, replicas: [ReplicaID], epoch: UInt64)] = []
         machine.borrow { $0.eachOwned { owned.append(($0, $1, $2)) } }
-        for (id, replicas, owner) in owned {
-            checkOwner(id, replicas, owner.epoch, machine)
+        for (id, replicas, epoch) in owned {
+            checkOwner(id, replicas, epoch, machine)
             checkLeases(id, machine)
         }
         var committed: [(id: JournalID, epoch: UInt64, end: UInt64)] = []

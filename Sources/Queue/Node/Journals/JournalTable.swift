@@ -29,6 +29,10 @@ struct JournalTable: Sendable {
 
     var all: [JournalID] { ids }
 
+    func forEachCommitted(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
+        for (id, key) in zip(ids, keys) where held[key].applied > 0 { body(id, held[key].epoch, held[key].applied) }
+    }
+
     /// Nil for a journal that is not held; assigning nil removes it. A modification moves the journal instead of
     /// copying it.
     subscript(id: JournalID) -> HeldJournal? {

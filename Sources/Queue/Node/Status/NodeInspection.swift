@@ -4,16 +4,14 @@ package import Primitives
 /// Internal state that the simulator reads to check its invariants. No decision of the node depends on these queries.
 extension Node {
     /// Visits each journal that this node owns or is taking over.
-    package func eachOwned(_ body: (JournalID, [ReplicaID], JournalOwner) -> Void) {
-        for id in cluster.journals.keys {
-            if let owner = cluster.journals[id]?.owner { body(id, cluster.journals[id]?.replicas ?? [], owner) }
-        }
+    package func eachOwned(_ body: (JournalID, [ReplicaID], _ epoch: UInt64) -> Void) {
+        cluster.journals.forEachOwned(body)
     }
 
     /// Visits each journal that this process has owned, with its last epoch as the owner and the commit offset it
     /// reached.
     package func eachCommitted(_ body: (JournalID, _ epoch: UInt64, _ end: UInt64) -> Void) {
-        for held in journals.values where held.applied > 0 { body(held.id, held.epoch, held.applied) }
+        journals.forEachCommitted(body)
     }
 
     package func owner(of id: JournalID) -> JournalOwner? { cluster.journals[id]?.owner }

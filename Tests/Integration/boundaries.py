@@ -550,6 +550,7 @@ def main():
     parser.add_argument("cases", nargs="*", help="cases, or patterns for drawn ones such as 'resend*' and '*:file=*'")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--rounds", type=int, default=2 if SLOW else 1)
+    parser.add_argument("--part", default="1/1", metavar="I/N", help="runs every Nth case, from the Ith")
     parser.add_argument("--nodes", type=int, default=1, help="for the cases that are named in full")
     parser.add_argument("--slowdown", type=int, default=1, help="multiplies the bounds on time; 30 suits a debug build")
     parser.add_argument("--verbose", action="store_true", help="prints each case with its result and cost")
@@ -558,7 +559,8 @@ def main():
     groups = [(options.nodes, [case for case in options.cases if "*" not in case])]
     for nodes, cases in plan(options.seed, options.rounds).items() if patterns else ():
         groups.append((nodes, [case for case in cases if any(fnmatch(case, pattern) for pattern in patterns)]))
-    results = [run_all(cases, nodes, options) for nodes, cases in groups if cases]
+    first, step = map(int, options.part.split("/"))
+    results = [run_all(part, nodes, options) for nodes, cases in groups if (part := cases[first - 1 :: step])]
     if not results:
         parser.error("no case matches")
     sys.exit(0 if all(results) else 1)

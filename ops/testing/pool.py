@@ -17,6 +17,8 @@ class Kind(enum.Enum):
     FIXED_PORTS = enum.auto()
     # Uses no sockets, and runs at the lowest priority in the processor time that the others leave.
     COMPUTE = enum.auto()
+    # Needs the machine's own network, so it runs after the other jobs with sockets, beside those that only compute.
+    HOST_NETWORK = enum.auto()
     # Runs after all others, in the machine's own network.
     ALONE = enum.auto()
 
@@ -59,7 +61,7 @@ class Pool:
         self.has_namespaces = probe.returncode == 0
 
     def run(self, jobs: list[Job], finished: Callable[[Result], None]) -> None:
-        waiting = sorted(jobs, key=lambda job: (job.kind is Kind.ALONE, -job.seconds))
+        waiting = sorted(jobs, key=lambda job: (job.kind is Kind.ALONE, job.kind is Kind.HOST_NETWORK, -job.seconds))
         try:
             while waiting or self.running:
                 while job := next((job for job in waiting if self.has_room(job)), None):
@@ -79,6 +81,8 @@ class Pool:
         computing = kinds.count(Kind.COMPUTE)
         if job.kind is Kind.COMPUTE:
             return computing < len(os.sched_getaffinity(0))
+        if job.kind is Kind.HOST_NETWORK or Kind.HOST_NETWORK in kinds:
+            return len(kinds) == computing
         if job.kind is Kind.FIXED_PORTS and Kind.FIXED_PORTS in kinds and not self.has_namespaces:
             return False
         return len(kinds) - computing < self.size
@@ -87,9 +91,9 @@ class Pool:
         command, environment, slot = job.command, os.environ | job.environment, -1
         if job.kind is Kind.COMPUTE:
             command = ["nice", "-n", "19", *command]
-        elif job.kind is not Kind.ALONE and self.has_namespaces:
+        elif job.kind in (Kind.SOCKETS, Kind.FIXED_PORTS) and self.has_namespaces:
             command = ["unshare", "-n", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *command]
-        elif job.kind is not Kind.ALONE:
+        elif job.kind in (Kind.SOCKETS, Kind.FIXED_PORTS):
             slot = min(set(range(self.size)) - {running.slot for running in self.running.values()})
             share = len(self.PORTS) // self.size
             first = self.PORTS[slot * share]

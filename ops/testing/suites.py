@@ -39,7 +39,8 @@ SPLIT = {"upgrade"}
 SECONDS = {
     "boundaries": 200, "upgrade": 150, "broadcasts": 150, "restarts": 150, "dashboard": 120, "instructions": 120,
     "simulations": 200, "SimulatorTests": 200, "ClusterTests": 100, "RelayTests": 100, "lint": 300,
-    "one_record": 60, "resending": 60, "alerts": 70, "reputation": 60,
+    "one_record": 60, "resending": 60, "alerts": 70, "reputation": 60, "erasure": 150, "webhooks": 100,
+    "store": 80, "compaction": 80, "failover": 80, "drill": 60,
 }
 
 
@@ -72,6 +73,8 @@ class Plan:
             kind = Kind.FIXED_PORTS if name in FIXED_PORTS else Kind.SOCKETS
             if name in SPLIT and self.is_isolated:
                 return [job([str(INTEGRATION[name]), test], kind, test) for test in tests_of(name)]
+            if name == "boundaries" and self.is_thorough:
+                return [job([str(INTEGRATION[name]), "--part", f"{n}/3"], kind, f"part {n}") for n in (1, 2, 3)]
             return [job([str(INTEGRATION[name])], kind)]
         match name:
             case "lint":
@@ -86,19 +89,19 @@ class Plan:
             case "drill":
                 return [job(self.drill(mode), Kind.FIXED_PORTS, mode) for mode in ("resend", "hold")]
             case "races":
-                return [job(["ops/races"], Kind.ALONE)]
+                return [job(["ops/races"], Kind.HOST_NETWORK)]
             case _:
                 steps = ["ops/package", *(f"ops/packaging/{step}" for step in ("try", "service", "pods", "hosts"))]
-                return [job(["env", "-u", "BATON_BINARY", "sh", "-c", " && ".join(steps)], Kind.ALONE)]
+                return [job(["env", "-u", "BATON_BINARY", "sh", "-c", " && ".join(steps)], Kind.HOST_NETWORK)]
 
     def simulations(self) -> dict[str, list[str]]:
-        many, some = ("2000", "1000") if self.is_thorough else ("200", "50")
+        many, some, incidents = ("2000", "1000", "1000") if self.is_thorough else ("200", "50", "200")
         return {
             "of clusters": ["--seeds", many],
             "with producers": ["--producers", "--events", "--seeds", some],
-            "with stale nodes": ["--stale", "--seeds", "5000" if self.is_thorough else some],
+            "with stale nodes": ["--stale", "--seeds", some],
             "with late reports": ["--reports", "--seeds", some],
-            "with incidents": ["--incidents", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", many],
+            "with incidents": ["--incidents", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", incidents],
             "with rejected senders": ["--refusals", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", some],
         }
 

@@ -19,9 +19,10 @@ package struct CompactionPlan: Sendable {
         var isKept: Bool
     }
 
-    /// Reads and verifies the replica up to the end of the checkpoint frame.
+    /// Finds the ranges to drop, by reading and verifying the replica up to the end of the checkpoint frame.
     ///
-    /// - Parameter visit: Called with each frame, and whether all messages that it concerns are retained.
+    /// - Parameter visit: Called for each frame. `isRetained` is true if the frame concerns at least one message, and each of
+    ///   them is listed in the checkpoint or is a bounce of a listed message.
     package init(
         _ journal: JournalID, checkpoint: Range<UInt64>, read: (_ offset: UInt64, _ count: Int) throws -> [UInt8],
         visit: (ScannedFrame, _ isRetained: Bool) throws -> Void = { _, _ in }

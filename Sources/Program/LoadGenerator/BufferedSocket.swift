@@ -116,8 +116,8 @@ class BufferedSocket: WatchedDescriptor {
                 return tls?.write(rest) ?? transmit(rest)
             }
             guard case .moved(let count) = step else {
-                // The next read reports the error, after any data that the peer sent before it.
                 if case .wouldBlock = step { return watchOutput(true) }
+                // The write failed. The next read reports the error, after any data that the peer sent before it.
                 return watchOutput(false)
             }
             sent += count

@@ -32,7 +32,7 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
     case askOwner(String)
     case tryAgain
 
-    /// `NodeEvent.claim` is answered like a `resend` command.
+    /// Converts the node's answer to a `NodeEvent.claim`, which reuses the answers of the `resend` command, into a verdict.
     package init(_ answer: CommandAnswer) {
         switch answer {
         case .done: self = .resent

@@ -103,7 +103,7 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
     package var node: String
     package var since: String?
     package var bytes: UInt64
-    /// As in `FindAnswer`.
+    /// The dates that may be incomplete, because a node's history file is damaged and not replaced yet.
     package var damaged: [String]?
     /// Only in responses to peers: how far this node has read each journal.
     var positions: [String: MailHistory.Position]?

@@ -97,7 +97,7 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
     /// The start of the per-message history. Totals are kept longer.
     package var remembered: String?
     package var silent: [String]
-    /// As in `FindAnswer`.
+    /// The dates that may be incomplete, because a node's history file is damaged and not replaced yet.
     package var damaged: [String]?
 }
 

@@ -163,7 +163,9 @@ extension MailHistory {
         for (day, subjects) in Dictionary(grouping: subjects, by: { RowKey.day(of: $0.message.ulid.time) }) {
             let notes = try fileLock.withLock { _ throws(DatabaseError) -> [[MailNote]]? in
                 guard let file = file(of: day) else { return nil }
-                return try unlessDamaged(file) { () throws(DatabaseError) in try noteReader.notes(on: subjects, in: file) }
+                return try unlessDamaged(file) { () throws(DatabaseError) in
+                    try noteReader.notes(on: subjects, in: file)
+                }
             }
             for (subject, notes) in zip(subjects, notes ?? []) { found[subject] = notes }
         }

@@ -12,6 +12,18 @@ extension StoreFile {
             [.text(collection), .text(after), .text(before), .integer(Int64(limit))])
     }
 
+    /// The number and total size of the values whose keys lie strictly between `after` and `before`, without reading them.
+    package func usage(in collection: String, after: String, before: String) throws(DatabaseError) -> (
+        count: Int, bytes: Int
+    ) {
+        var usage = (count: 0, bytes: 0)
+        try database.run(
+            "SELECT count(*), sum(length(value)) FROM entries WHERE collection = ? AND key > ? AND key < ? AND length(value) > 0",
+            [.text(collection), .text(after), .text(before)]
+        ) { usage = (Int($0.integer(0)), Int($0.integer(1))) }
+        return usage
+    }
+
     /// The entries that expire after the cursor and before the given time, earliest first. `next` is nil at the end.
     package func entries(
         in collection: String, after cursor: ExpiryCursor, expiringBefore end: WallTime, limit: Int

@@ -45,14 +45,11 @@ package struct TemplateService: Service {
         }
         if let previous, let names = asked.keep { try asked.content?.keep(names, of: previous) }
         let (name, content) = try await validate(asked, store)
-        let all = try await store.all(of: asked.key)
-        let (old, others) = (all.filter { $0.version.name == name }, all.newest.filter { $0.name != name })
+        let old = try await store.versions(of: name, owner: asked.key).filter { $0.version.name == name }
         let ids = asked.ids ?? old.first?.version.ids ?? []
-        let wanted = [name] + ids
-        for other in others {
-            guard let taken = wanted.first(where: { $0 == other.name || other.ids.contains($0) }) else {
-                continue
-            }
+        for taken in [name] + ids {
+            let other = try await store.versions(of: taken, owner: asked.key, limit: 1).first?.version
+            guard let other, other.name != name else { continue }
             throw ServiceError(
                 "\(taken) already names the template \(other.name); choose another name or ID", .conflict)
         }
@@ -62,12 +59,8 @@ package struct TemplateService: Service {
             return SavedTemplate(template: newest.version, changed: false, deletedVersions: [])
         }
         let deleted = try Self.versionsToDelete(from: old, forTag: asked.tag)
-        let size = all.reduce(content.size) { $0 + $1.version.bytes } - deleted.reduce(0) { $0 + $1.version.bytes }
-        guard others.count < Self.maximumTemplates, size <= Self.maximumTemplateBytes else {
-            throw ServiceError(
-                "the limit of \(Self.maximumTemplates) templates or \(Self.maximumTemplateBytes >> 20) MiB for one key is "
-                    + "reached; remove a template first", .conflict)
-        }
+        let growth = deleted.reduce(content.size) { $0 - $1.version.bytes }
+        try await Self.checkRoom(for: name, of: asked.key, adding: growth, store)
         let version = TemplateVersion(
             name: name, key: asked.key, version: try await store.nextVersion(of: name, owner: asked.key), ids: ids,
             tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name,
@@ -125,6 +118,22 @@ package struct TemplateService: Service {
             try TemplateLibrary.validate(content, layout: layout)
         }
         return (name, content)
+    }
+
+    private static func checkRoom(for name: String, of owner: String?, adding bytes: Int, _ store: TemplateStore)
+        async throws(ServiceError)
+    {
+        // These figures are upper bounds, and much cheaper than reading every version.
+        let usage = try await store.usage(of: owner)
+        if usage.count < maximumTemplates, usage.bytes + bytes <= maximumTemplateBytes { return }
+        let all = try await store.all(of: owner)
+        guard all.newest.count(where: { $0.name != name }) < maximumTemplates,
+            all.reduce(bytes, { $0 + $1.version.bytes }) <= maximumTemplateBytes
+        else {
+            throw ServiceError(
+                "the limit of \(maximumTemplates) templates or \(maximumTemplateBytes >> 20) MiB for one key is "
+                    + "reached; remove a template first", .conflict)
+        }
     }
 
     /// The oldest versions beyond the limit. The newest version with each tag stays, because applications ask for it.

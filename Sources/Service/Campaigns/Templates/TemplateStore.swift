@@ -23,7 +23,7 @@ package struct TemplateStore: Sendable {
     /// The contents that were used lately, by their store key. A version's content never changes.
     private static let cache = Mutex<[String: TemplateContent]>([:])
     private static let maximumCached = 32
-    /// Caches decoded versions by store key, because saving a template reads all templates of the same API key.
+    /// Caches decoded versions by store key, because each message that uses a template looks up its version.
     private static let decodedVersions = Mutex<[String: TemplateVersion]>([:])
     private static let maximumDecoded = 4096
 
@@ -41,6 +41,16 @@ package struct TemplateStore: Sendable {
 
     package func all(of owner: String?) async throws(ServiceError) -> [Entry] {
         try await entries(prefix: TemplateStore.prefix(owner))
+    }
+
+    /// The number of the owner's versions, and the size of their contents as JSON.
+    func usage(of owner: String?) async throws(ServiceError) -> (count: Int, bytes: Int) {
+        let prefix = TemplateStore.prefix(owner)
+        // The prefix ends with a tab, and a line feed is the next byte value.
+        let end = String(prefix.unicodeScalars.dropLast()) + "\n"
+        return try await store.query { file throws(DatabaseError) in
+            try file.usage(in: TemplateStore.contents, after: prefix, before: end)
+        }
     }
 
     /// The versions of the owner's template with this name or ID, newest first.

@@ -424,6 +424,7 @@ REGRESSIONS = [
     "baton:rejected-recipients=1001",
     "hold-queued:field-size=1100000",
     "post-queue/import:field-size=1100000",
+    "restore-messages:field-size=65754",
     "data:tagged-clients=8",
     "data:tracked=100,bare-lf=100",
     "data:tracked=100,fields=300",

@@ -37,7 +37,9 @@ package enum Parse {
     }
 
     package static func id(_ text: String, _ name: String) throws(ServiceError) -> ULID {
-        guard let id = ULID(text: text) else { throw ServiceError("\(name): expected a message id, got \(text)") }
+        guard let id = ULID(text: text) else {
+            throw ServiceError("\(name): expected a message id, got \(text.truncated(toBytes: 100))")
+        }
         return id
     }
 

@@ -80,7 +80,8 @@ class Plan:
             case "lint":
                 return [job(["ops/lint", *self.files], Kind.COMPUTE)]
             case "simulations":
-                command = ["env", "SWIFT_DETERMINISTIC_HASHING=1", program]
+                # As root, libdispatch's threads undo the pool's `nice`, but not the scheduling policy.
+                command = ["chrt", "--idle", "0", "env", "SWIFT_DETERMINISTIC_HASHING=1", program]
                 return [job(command + options, Kind.COMPUTE, part) for part, options in self.simulations().items()]
             case "instructions":
                 command = ["ops/bench/instructions", "--without-calls", "--history"]

@@ -96,13 +96,13 @@ class Plan:
                 return [job(["env", "-u", "BATON_BINARY", "sh", "-c", " && ".join(steps)], Kind.HOST_NETWORK)]
 
     def simulations(self) -> dict[str, list[str]]:
-        many, some, incidents = ("2000", "1000", "1000") if self.is_thorough else ("200", "50", "200")
+        many, some = ("2000", "1000") if self.is_thorough else ("200", "50")
         return {
             "of clusters": ["--seeds", many],
             "with producers": ["--producers", "--events", "--seeds", some],
-            "with stale nodes": ["--stale", "--seeds", some],
+            "with stale nodes": ["--stale", "--seeds", "5000" if self.is_thorough else some],
             "with late reports": ["--reports", "--seeds", some],
-            "with incidents": ["--incidents", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", incidents],
+            "with incidents": ["--incidents", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", many],
             "with rejected senders": ["--refusals", "Tests/RoutingTests/Replies/replies.tsv", "--seeds", some],
         }
 

@@ -287,6 +287,8 @@ package final class Store: @unchecked Sendable {
 
     /// Runs one operation, opening the file if necessary. It then publishes the resulting changes and messages, and handles
     /// failure.
+    ///
+    /// - Parameter publishing: False for a plain read of an open file, which leaves nothing to publish.
     @discardableResult
     private func attempt<Value>(
         writing: Bool = false, publishing: Bool = true, _ work: (inout StoreReplica) throws(DatabaseError) -> Value

@@ -28,7 +28,7 @@ private struct TransactionEvidence {
 /// Turns the replies of a transaction into verdicts for its recipients, and updates the upstream's health and
 /// reputation.
 extension Node {
-    /// If an upstream still denies relaying for a message after this time, but accepts other mail, the message is at fault.
+    /// After this time, "relaying denied" from an upstream that accepts other mail is blamed on the message, not the upstream.
     private static let accessBelievedAfter = Duration.hours(1)
     /// How long a node defers a blocked recipient instead of bouncing it, so that a peer can take the mail over.
     private static let blockBelievedAfter = Duration.minutes(1)

@@ -25,7 +25,8 @@ struct BroadcastReports {
         return .init(total: answer.total, links: answer.links ?? [], counted: broadcast.now.rfc3339)
     }
 
-    /// Saves a report again once the saved one is older than a quarter of its broadcast's age. Any node may do this.
+    /// Refreshes the saved reports of broadcasts. A report is due when the time since it was saved exceeds a quarter of the
+    /// broadcast's age, so older broadcasts are refreshed less often. Any node may do this.
     func saveDue() async throws(ServiceError) {
         guard let retention = services.relay.presentConfiguration.history.retention else { return }
         let now = await services.state.time()

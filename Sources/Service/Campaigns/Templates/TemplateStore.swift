@@ -46,7 +46,7 @@ package struct TemplateStore: Sendable {
     /// The number of the owner's versions, and the size of their contents as JSON.
     func usage(of owner: String?) async throws(ServiceError) -> (count: Int, bytes: Int) {
         let prefix = TemplateStore.prefix(owner)
-        // The prefix ends with a tab, and a line feed is the next byte value.
+        // Replacing the prefix's final tab (0x09) by a line feed (0x0a) gives an upper bound for all of the owner's keys.
         let end = String(prefix.unicodeScalars.dropLast()) + "\n"
         return try await store.query { file throws(DatabaseError) in
             try file.usage(in: TemplateStore.contents, after: prefix, before: end)

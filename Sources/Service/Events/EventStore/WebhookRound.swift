@@ -69,7 +69,7 @@ struct WebhookRound: Sendable {
     private var requests: [[Item]] = []
     /// For each limit on events per request, the request that is being filled: its index in `requests` and its size.
     private var open: [Int: (index: Int, bytes: Int)] = [:]
-    /// Whether the round has reached one of its limits, so that more events may be due.
+    /// Whether the round has reached `maximumBatches` or `maximumEvents`. If so, the next round starts without a pause.
     var isFull = false
     private(set) var delivered = 0
     private(set) var dropped = 0

@@ -31,10 +31,13 @@ extension Store {
         -> [StoreEntry]
     {
         var (entries, next) = ([StoreEntry](), prefix as String?)
+        // The last page reads past the prefix, so the first one is short.
+        var size = 4
         while let after = next, after.hasPrefix(bytes: prefix), entries.count < limit {
-            let page = try await query { file throws(DatabaseError) in
-                try file.scan(collection, after: after, limit: min(limit, 200), at: Clock.wall())
+            let page = try await query { [size] file throws(DatabaseError) in
+                try file.scan(collection, after: after, limit: min(limit, size), at: Clock.wall())
             }
+            size = min(8 * size, 200)
             entries += page.entries.filter { $0.key.hasPrefix(bytes: prefix) }
             next = page.next
         }

@@ -38,38 +38,33 @@ package struct TemplateService: Service {
         try await services.waitForStore()
         let store = try await templateStore()
         var (asked, previous) = (asked, TemplateContent?.none)
-        if let name = asked.name, TemplateStore.isName(name),
-            let newest = try await store.versions(of: name, owner: asked.key).first
-        {
-            previous = try await store.content(of: newest)
-        }
+        let found = try await store.versions(of: asked.name ?? "", owner: asked.key)
+        if let newest = found.first { previous = try await store.content(of: newest) }
         if let previous, let names = asked.keep { try asked.content?.keep(names, of: previous) }
         let (name, content) = try await validate(asked, store)
-        let old = try await store.versions(of: name, owner: asked.key).filter { $0.version.name == name }
+        let old = found.filter { $0.version.name == name }
         let ids = asked.ids ?? old.first?.version.ids ?? []
         for taken in [name] + ids {
-            let other = try await store.versions(of: taken, owner: asked.key, limit: 1).first?.version
-            guard let other, other.name != name else { continue }
+            let others = taken == name ? found : try await store.versions(of: taken, owner: asked.key, limit: 1)
+            guard let other = others.first?.version, other.name != name else { continue }
             throw ServiceError(
                 "\(taken) already names the template \(other.name); choose another name or ID", .conflict)
         }
-        if let newest = old.first, newest.version.ids == ids, newest.version.tag == asked.tag,
-            try await store.content(of: newest) == content
-        {
+        if let newest = old.first, newest.version.ids == ids, newest.version.tag == asked.tag, previous == content {
             return SavedTemplate(template: newest.version, changed: false, deletedVersions: [])
         }
         let deleted = try Self.versionsToDelete(from: old, forTag: asked.tag)
         let growth = deleted.reduce(content.size) { $0 - $1.version.bytes }
-        try await Self.checkRoom(for: name, of: asked.key, adding: growth, store)
+        let now = await services.state.time()
+        try await Self.checkRoom(for: name, of: asked.key, adding: growth, store, at: now)
         let version = TemplateVersion(
             name: name, key: asked.key, version: try await store.nextVersion(of: name, owner: asked.key), ids: ids,
-            tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name,
-            at: await services.state.time().rfc3339)
+            tag: asked.tag, dialect: content.dialect, bytes: content.size, by: caller.name, at: now.rfc3339)
         let lost = TemplateContent.members.filter { previous?[keyPath: $1] != nil && content[keyPath: $1] == nil }
         let warnings =
             try await lost.map {
                 "the previous version's \($0.key) is left out; to keep it, save again with --\($0.key)"
-            } + outdatedBroadcasts(by: version, store)
+            } + outdatedBroadcasts(by: version, store, at: now)
         try await confirm(
             try await store.add(version, content, deleting: deleted),
             as: .init("\(version.subject), version \(version.version)"))
@@ -78,12 +73,12 @@ package struct TemplateService: Service {
     }
 
     /// Warns about unfinished broadcasts that use the template. Each keeps its own copy, so a new version does not affect it.
-    private func outdatedBroadcasts(by new: TemplateVersion, _ templates: TemplateStore) async throws(ServiceError)
-        -> [String]
+    private func outdatedBroadcasts(by new: TemplateVersion, _ templates: TemplateStore, at now: WallTime)
+        async throws(ServiceError) -> [String]
     {
         let store = BroadcastStore(store: templates.store)
         var warnings: [String] = []
-        for broadcast in try await store.unfinished(at: services.state.time())
+        for broadcast in try await store.unfinished(at: now)
         where broadcast.needsList && [nil, broadcast.definition.list.key].contains(new.key) {
             // The copy is gone if the broadcast has just finished.
             let layout = try? await store.content(of: broadcast.id).template.layout
@@ -120,16 +115,17 @@ package struct TemplateService: Service {
         return (name, content)
     }
 
-    private static func checkRoom(for name: String, of owner: String?, adding bytes: Int, _ store: TemplateStore)
-        async throws(ServiceError)
-    {
-        // These figures are upper bounds, and much cheaper than reading every version.
-        let usage = try await store.usage(of: owner)
-        if usage.count < maximumTemplates, usage.bytes + bytes <= maximumTemplateBytes { return }
+    private static func checkRoom(
+        for name: String, of owner: String?, adding bytes: Int, _ store: TemplateStore, at now: WallTime
+    ) async throws(ServiceError) {
+        func hasRoom(_ usage: (count: Int, bytes: Int)) -> Bool {
+            usage.count < maximumTemplates && usage.bytes + bytes <= maximumTemplateBytes
+        }
+        // Each figure is an upper bound for the next, and much cheaper to get.
+        if hasRoom(try await store.totalUsage(at: now)) { return }
+        if hasRoom(try await store.usage(of: owner)) { return }
         let all = try await store.all(of: owner)
-        guard all.newest.count(where: { $0.name != name }) < maximumTemplates,
-            all.reduce(bytes, { $0 + $1.version.bytes }) <= maximumTemplateBytes
-        else {
+        guard hasRoom((all.newest.count { $0.name != name }, all.reduce(0) { $0 + $1.version.bytes })) else {
             throw ServiceError(
                 "the limit of \(maximumTemplates) templates or \(maximumTemplateBytes >> 20) MiB for one key is "
                     + "reached; remove a template first", .conflict)

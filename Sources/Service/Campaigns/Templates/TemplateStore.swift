@@ -43,6 +43,13 @@ package struct TemplateStore: Sendable {
         try await entries(prefix: TemplateStore.prefix(owner))
     }
 
+    /// The number of all owners' versions, and the size of the whole store. It reads no entries.
+    func totalUsage(at now: WallTime) async throws(ServiceError) -> (count: Int, bytes: Int) {
+        try await store.query { file throws(DatabaseError) in
+            (try file.counts(at: now)[TemplateStore.versions] ?? 0, Int(clamping: try file.size()))
+        }
+    }
+
     /// The number of the owner's versions, and the size of their contents as JSON.
     func usage(of owner: String?) async throws(ServiceError) -> (count: Int, bytes: Int) {
         let prefix = TemplateStore.prefix(owner)

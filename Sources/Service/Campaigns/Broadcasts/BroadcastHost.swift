@@ -59,9 +59,11 @@ package final class BroadcastHost: Sendable {
                 for (id, run) in known where run != nil && !producers.contains(where: { $0.journal == id }) {
                     runs.withLock { _ = $0.removeValue(forKey: id) }
                 }
+                let store = producers.isEmpty ? nil : await relay.store()
                 for status in producers {
-                    guard let store = await relay.store() else { break }
-                    guard let run = known[status.journal, default: BroadcastRun(self, BroadcastStore(store: store))]
+                    guard let store,
+                        let run = known[status.journal, default: BroadcastRun(self, BroadcastStore(store: store))],
+                        run.idleUntil <= Clock.instant()
                     else { continue }
                     runs.withLock { $0[status.journal] = .some(nil) }
                     group.addTask { await self.step(run, status) }

@@ -18,6 +18,7 @@ struct BroadcastRun {
     /// How long a broadcast may be missing from the store before it is abandoned: long enough to refill a damaged store.
     private static let missingTimeout = Duration.hours(1)
     private static let progressInterval = Duration.milliseconds(500)
+    private static let idleInterval = Duration.milliseconds(200)
 
     private let host: BroadcastHost
     private let store: BroadcastStore
@@ -27,6 +28,8 @@ struct BroadcastRun {
     private var hasAnnouncedStart = false
     /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
     private var retryAt: WallTime?
+    /// A scheduled or paused broadcast gets no step before this time, however often other broadcasts get one.
+    private(set) var idleUntil = Clock.instant()
     var lastError = ""
 
     init(_ host: BroadcastHost, _ store: BroadcastStore) { (self.host, self.store) = (host, store) }
@@ -74,8 +77,9 @@ struct BroadcastRun {
             hasChanged = await cancelMessages(of: broadcast)
         } else if isExpanded {
             (progress.waitingFor, progress.isBlocked) = (nil, false)
-        } else if !broadcast.isPaused, broadcast.state != .scheduled, !broadcast.awaitsAgreedTime, now >= retryAt ?? now
-        {
+        } else if broadcast.isPaused || broadcast.state == .scheduled {
+            idleUntil = Clock.instant() + BroadcastRun.idleInterval
+        } else if !broadcast.awaitsAgreedTime, now >= retryAt ?? now {
             hasChanged = await expand(broadcast, status, &progress, at: now)
         }
         let interval = progress == broadcast.progress ? Broadcast.heartbeat : BroadcastRun.progressInterval

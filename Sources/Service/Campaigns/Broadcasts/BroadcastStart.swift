@@ -60,7 +60,7 @@ extension CampaignService {
     /// Cancels the list's broadcasts whose node died while starting them, so that a retry is not rejected as a duplicate. The
     /// caller must hold the claim on the list.
     private func cancelUnstarted(to list: ListID, _ store: BroadcastStore) async throws(ServiceError) {
-        guard await services.state.status().versions.mayWrite(3) else { return }
+        guard await host.relay.isActive(version: 3) else { return }
         for broadcast in try await store.unfinished(at: services.state.time())
         where broadcast.definition.list == list && !broadcast.isStarted && !broadcast.isCancelled {
             try await confirm(store.cancel(broadcast.id), as: .init("cancelled \(broadcast.id), which never started"))
@@ -271,7 +271,7 @@ extension CampaignService {
         let start = new.sendAt.flatMap { WallTime(rfc3339: $0) } ?? (isTimeAgreed ? now : nil)
         // A real request first cancels broadcasts that never started. A dry run cannot, so it must not count them as
         // duplicates.
-        let mayBeAbandoned = await services.state.status().versions.mayWrite(3)
+        let mayBeAbandoned = await host.relay.isActive(version: 3)
         var warnings: [String] = []
         for other in others where other.definition.list == new.list && (other.isStarted || id != nil || !mayBeAbandoned)
         {

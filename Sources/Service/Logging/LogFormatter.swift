@@ -1,4 +1,3 @@
-internal import Glibc
 internal import Node
 internal import Primitives
 internal import SMTP
@@ -95,7 +94,9 @@ struct LogFormatter: Sendable {
         if !result.enhanced.isEmpty { text.add("enhanced", result.enhanced) }
         if !result.replyClass.isEmpty { text.add("class", result.replyClass) }
         text.add("reply", result.reply)
-        if result.status == .sent, let remote = remoteID(result.reply) { text.add("remote_id", remote) }
+        if result.status == .sent, let remote = SpokenReply.remoteID(ofAccepting: result.reply[...]) {
+            text.add("remote_id", remote)
+        }
         text.add("attempt", Int(result.attempt))
         text.add("delay", thousandths: result.delay.milliseconds)
         text.add("delays", thousandths: result.queued.milliseconds, result.transaction.milliseconds)
@@ -103,24 +104,5 @@ struct LogFormatter: Sendable {
         text.add("epoch", Int(clamping: result.epoch))
         if let next = result.next { text.add("next", next.short.filter { $0 != " " }) }
         text.end()
-    }
-
-    /// The upstream's queue ID: the word after 'queued as', which most servers include in their reply.
-    private func remoteID(_ reply: [UInt8]) -> ArraySlice<UInt8>? {
-        let mark: StaticString = "queued as "
-        let end = reply.withUnsafeBytes { reply -> Int? in
-            guard let start = reply.baseAddress else { return nil }
-            var at = 0
-            while at + mark.utf8CodeUnitCount < reply.count {
-                if reply[at] == mark.utf8Start[0], at == 0 || reply[at - 1] == 0x20 || reply[at - 1] == 0x0a,
-                    memcmp(start + at, mark.utf8Start, mark.utf8CodeUnitCount) == 0
-                {
-                    return at + mark.utf8CodeUnitCount
-                }
-                at += 1
-            }
-            return nil
-        }
-        return end.map { reply[$0...].prefix { $0 != 0x20 && $0 != 0x0a } }
     }
 }

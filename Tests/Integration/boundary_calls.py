@@ -3,6 +3,7 @@
 import hmac
 import json
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
 from urllib.parse import quote, urlencode
@@ -30,7 +31,13 @@ def admin(rig, posts, read=None, undo=(), items=0):
 
     rig.items += items
     try:
-        for request in posts:
+        # Thousands of synced writes in a row mostly measure how long the machine takes to wake a thread.
+        # The first request prepares the others, and the last two meet the limit.
+        together = posts[1:-2] if len(posts) > 1000 else []
+        call(*posts[0])
+        with ThreadPoolExecutor(8) as clients:
+            list(clients.map(lambda request: call(*request), together))
+        for request in posts[1 + len(together) :]:
             call(*request)
         if read:
             check(filled(read[1]) in call(read[0]).text, f"GET {read[0]} lacks {read[1]:.100}")

@@ -75,6 +75,12 @@ struct LogTextTests {
     func invalidUTF8() {
         #expect(text([0x9b, 0x32, 0x4a]).hasSuffix("k=\"\u{fffd}2J\"\n"))
         #expect(text([0x61, 0xc3]).hasSuffix("k=\"a\u{fffd}\"\n"))
+        for byte in UInt8(0x80)...0xff {
+            for length in 0..<20 {
+                let word = String(repeating: "a", count: length)
+                #expect(text(Array(word.utf8) + [byte]).hasSuffix("k=\"\(word)\u{fffd}\"\n"), "\(byte) after \(length)")
+            }
+        }
     }
 
     @Test("any bytes make one line, and in JSON one object that holds them")

@@ -125,7 +125,8 @@ package struct LogText: ~Copyable {
         var isQuoted = format == .json || value.isEmpty
         // Fast path: one pass shows whether the value is a single word of printable ASCII, as most are.
         let isUnusual = value.hasByte {
-            $0 | $0 &+ UInt64(repeating: 1) | $0.bytes(below: 0x23) | $0.bytes(equalTo: 0x3d) | $0.bytes(equalTo: 0x5c)
+            $0 | ($0 &+ UInt64(repeating: 1)) | $0.bytes(below: 0x23) | $0.bytes(equalTo: 0x3d)
+                | $0.bytes(equalTo: 0x5c)
         }
         if isUnusual {
             guard value.isASCII, !value.hasControl,

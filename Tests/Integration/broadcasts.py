@@ -247,6 +247,19 @@ def failover():
         return f"killed {' '.join(killed)}; {len(uncertain)} uncertain, {len(repeated)} repeated"
 
 
+def reports():
+    """Every node reports the same figures, and warns while another does not respond"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        prepare(service, 5)
+        await_sent(service, start(service))
+        for node in service.nodes:
+            until(lambda n=node: service.json("broadcast", "report", node=n)["total"]["delivered"] == 5, node.name)
+            equal(command(node, "broadcast", "report").stderr, "", f"the warnings of {node.name}")
+        service.nodes[2].kill()
+        check("a node did not respond" in command(service.node, "broadcast", "report").stderr, "there is no warning")
+
+
 def machines():
     """A broadcast survives a full disk and the replacement of every machine, and a restore does not repeat it"""
     with Stage() as stage:
@@ -289,4 +302,4 @@ def machines():
 
 if __name__ == "__main__":
     small_disks.isolate()
-    main(guide, messages, dialects, failures, pacing, long_export, failover, machines)
+    main(guide, messages, dialects, failures, pacing, long_export, failover, reports, machines)

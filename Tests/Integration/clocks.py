@@ -38,6 +38,22 @@ def boots_ahead():
         equal((c.queued(), service.upstream.mail), (1, []), "queued messages and bounces")
 
 
+def slightly_ahead():
+    """A node whose clock is a little ahead gets every peer's share of a report"""
+    with Stage() as stage:
+        service = Service(stage, 3).start()
+        c = service.nodes[2]
+        c.stop()
+        clock = Clock(c)
+        clock.set(1)
+        clock.launch().await_ready()
+        await_safe(c)
+        for node in service.nodes:
+            submit(node, CONTENT, to=[ANN])
+        until(lambda: service.json("report", node=c)["total"]["delivered"] == 3, "the report has all three messages")
+        equal(service.json("report", node=c)["silent"], [], "nodes that did not respond")
+
+
 def no_future_ids():
     """Mail that a node accepts while its clock is a year ahead is dated today, as is all later mail"""
     with Stage() as stage:
@@ -141,4 +157,12 @@ def scheduled_without_agreement():
 
 
 if __name__ == "__main__":
-    main(boots_ahead, no_future_ids, no_agreement, repeated_broadcast, brief_step, scheduled_without_agreement)
+    main(
+        boots_ahead,
+        slightly_ahead,
+        no_future_ids,
+        no_agreement,
+        repeated_broadcast,
+        brief_step,
+        scheduled_without_agreement,
+    )

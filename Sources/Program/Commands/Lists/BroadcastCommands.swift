@@ -54,8 +54,9 @@ let broadcastCommands = [
         ["broadcast", "report"], "shows the results of a broadcast, by default the latest", arguments: "[ID]",
         options: AdminClient.options, examples: ["baton broadcast report \(exampleID)"]
     ) { arguments in
-        try AdminClient(arguments).show(pathOrLatest(arguments) + "/report", arguments) {
-            Output.line(BroadcastText.report($0))
+        try AdminClient(arguments).show(pathOrLatest(arguments) + "/report", arguments) { (report: BroadcastReport) in
+            BroadcastText.warn(report.broadcast.warnings)
+            Output.line(BroadcastText.report(report))
         }
     },
     CommandSpec(

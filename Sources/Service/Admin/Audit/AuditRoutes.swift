@@ -11,7 +11,7 @@ extension AdminAPI {
         let now = await services.state.time()
         for (name, value) in request.query {
             switch name {
-            case "since": query.since = try Parse.past(value, name, now)
+            case "since": query.since = try bound(value, name, now)
             case "before": query.before = value
             case "by": query.by = value
             case "text": query.text = value

@@ -52,8 +52,8 @@ extension AdminAPI {
                     throw ServiceError("late: expected a duration such as 1h, got \(value)")
                 }
                 query.laterThan = duration
-            case "since": query.since = try Parse.past(value, name, now)
-            case "until": query.until = try Parse.past(value, name, now)
+            case "since": query.since = try bound(value, name, now)
+            case "until": query.until = try bound(value, name, now)
             case "id": query.ids = try Parse.idRange(value)
             case "limit", "scope": break
             default: throw ServiceError("unknown parameter \(name)")
@@ -81,8 +81,8 @@ extension AdminAPI {
                     throw ServiceError("by: expected one of \(names), got \(value)")
                 }
                 query.by = by
-            case "since": query.since = try Parse.past(value, name, now)
-            case "until": query.until = try Parse.past(value, name, now)
+            case "since": query.since = try bound(value, name, now)
+            case "until": query.until = try bound(value, name, now)
             case "provider": query.provider = try AdminAPI.historyProvider(value)
             case "upstream": query.upstream = value
             case "user": query.user = value
@@ -119,6 +119,12 @@ extension AdminAPI {
                 "fill: more than \(AdminAPI.maximumFilledRows) rows; shorten the period, or use a longer interval")
         }
         return query
+    }
+
+    /// Parses `since` or `until`. Only a peer's may be in the future: its clock may be ahead, or it allows for clocks that are.
+    func bound(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
+        if isPeer, let time = WallTime(rfc3339: text) { return time }
+        return try Parse.past(text, name, now)
     }
 
     /// The provider under which the history counts mail to this provider or domain.

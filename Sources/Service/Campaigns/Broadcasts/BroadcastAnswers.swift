@@ -56,7 +56,7 @@ package struct BroadcastAnswer: Codable, Sendable {
     package var unsubscribed: Int?
     /// The template variables for which some contacts have no value.
     package var missing: [String]?
-    /// Likely mistakes in the filter, the content and the schedule.
+    /// Likely mistakes in the filter, the content and the schedule. In a report, why its figures may be too low.
     package var warnings: [String]?
 }
 

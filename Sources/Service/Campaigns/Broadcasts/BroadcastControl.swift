@@ -26,9 +26,9 @@ extension CampaignService {
         let store = try await broadcastStore()
         let broadcast = try await find(id, store)
         let report = try await BroadcastReports(services: services, store: store).report(of: broadcast)
-        return BroadcastReport(
-            broadcast: try await describe(broadcast, store), total: report.total, links: report.links,
-            counted: report.counted)
+        var answer = try await describe(broadcast, store)
+        if report.isPartial == true { answer.warnings = ["a node did not respond, so the figures may be too low"] }
+        return BroadcastReport(broadcast: answer, total: report.total, links: report.links, counted: report.counted)
     }
 
     package func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {

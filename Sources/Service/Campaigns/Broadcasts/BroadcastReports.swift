@@ -22,7 +22,9 @@ struct BroadcastReports {
             let isExpired = answer.remembered ?? "" > broadcast.start.rfc3339
             if isExpired || !answer.silent.isEmpty || answer.total.accepted * 2 < saved.total.accepted { return saved }
         }
-        return .init(total: answer.total, links: answer.links ?? [], counted: broadcast.now.rfc3339)
+        return .init(
+            total: answer.total, links: answer.links ?? [], counted: broadcast.now.rfc3339,
+            isPartial: !answer.silent.isEmpty)
     }
 
     /// Refreshes the saved reports of broadcasts. A report is due when the time since it was saved exceeds a quarter of the

@@ -13,6 +13,8 @@ package struct BroadcastStore: Sendable {
         var total: ReportAnswer.Row
         var links: [ReportAnswer.Link]
         var counted: String
+        /// Whether a node did not respond. Nil in the reports of earlier releases.
+        var isPartial: Bool?
     }
 
     /// Each part has its own store entry, so that no concurrent write can undo a cancellation or the final progress.

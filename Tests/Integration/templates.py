@@ -199,6 +199,8 @@ def versions_and_owners():
             "versions",
         )
         equal(post(service, template="hello", templateVersion=2)[0], 422, "status for a deleted version")
+        deleted = command(node, "template", "preview", "hello", "--version", "2").stderr
+        check("hello with the version 2" in deleted, f"the preview of a deleted version says {deleted}")
         equal(service.run("template", "show", "hello", "--version", "1", "--part", "html"), HTML, "the source")
 
         save(node, "frame", text="[{{{@content}}}] {{company}}", defaults='{"company": "Shop"}')
@@ -219,6 +221,9 @@ def versions_and_owners():
             ["frame", "hello", "secret"],
             "list",
         )
+        save(node, "n" * 128, "--id", "long", text="x")
+        rows = [line.split() for line in service.run("template", "list").splitlines()]
+        check(["n" * 128, "(shared)", "1", "baton", "long"] in rows, f"a long name hides columns: {rows}")
         for fields in (
             {"data": {"a": 1}, "text": "x"},
             {"template": "hello", "text": "x"},

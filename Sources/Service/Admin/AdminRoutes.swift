@@ -244,7 +244,7 @@ extension AdminAPI {
         },
         .post(
             "templates", .operate, audit: "template add",
-            takes: "name, key, ids[], tag, content{dialect, subject, text, html, layout, defaults}"
+            takes: "name, key, ids[], tag, keep[], content{dialect, subject, text, html, layout, defaults}"
         ) { try await $0.templates($1).add($1.template()) },
         .post("templates/preview", .operate, audit: "template preview", takes: "name, key, version, content{}, data") {
             try await $0.templates($1).preview($1.template())

@@ -87,7 +87,8 @@ private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
                 template.dialect.rawValue, printable(template.ids.isEmpty ? "-" : template.ids.joined(separator: ", ")),
             ])
         }
-        Output.write(table.text)
+        // A name can be longer than a line, and other commands need it whole.
+        for line in table.uncutLines { Output.line(cut(line, .max)) }
     }
 }
 

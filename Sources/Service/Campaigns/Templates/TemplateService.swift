@@ -26,8 +26,7 @@ package struct TemplateService: Service {
     package func find(_ name: String, version: String?, key: String?) async throws(ServiceError) -> TemplateAnswer {
         let store = try await templateStore()
         guard let entry = try await store.find(name, version: version, for: key) else {
-            throw Self.noTemplate(
-                name + (version.map { " with the version \($0)" } ?? ""), key)
+            throw Self.noTemplate(name, version: version, key)
         }
         return TemplateAnswer(
             template: entry.version, content: try await store.content(of: entry),
@@ -162,7 +161,7 @@ package struct TemplateService: Service {
         if found == nil {
             found = try await store.content(of: asked.name ?? "", version: asked.version, for: asked.key)
         }
-        guard let content = found else { throw Self.noTemplate(asked.name ?? "", asked.key) }
+        guard let content = found else { throw Self.noTemplate(asked.name ?? "", version: asked.version, asked.key) }
         let layout = try await layout(of: content, for: asked.key, store)
         return try await Self.onOwnThread { () throws(RequestError) in
             let data = try TemplateValue(json: asked.data ?? "{}", "data").members
@@ -195,7 +194,8 @@ package struct TemplateService: Service {
         TemplateStore(store: try await services.requireStore(for: "templates"))
     }
 
-    private static func noTemplate(_ name: String, _ key: String?) -> ServiceError {
+    private static func noTemplate(_ name: String, version: String? = nil, _ key: String?) -> ServiceError {
+        let name = name + (version.map { " with the version \($0)" } ?? "")
         let text = key.map { "the key \($0) has no template \(name)" } ?? "there is no shared template \(name)"
         return ServiceError("\(text); see baton template list, and select a key's template with --key", .notFound)
     }

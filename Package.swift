@@ -60,6 +60,7 @@ let system = layer(
     cTarget("CChecksum", linking: ["m"]),
     cTarget("CCrash"),
     cTarget("CEmbeddedFiles"),
+    cTarget("CJemalloc", linking: ["jemalloc"]),
     cTarget("CLinux"),
     cTarget("CMicroHTTPD", linking: ["microhttpd", "gnutls"]),
     cTarget("CReplyTables"),
@@ -72,7 +73,6 @@ let system = layer(
     library("CUnbound", apt: "libunbound-dev"),
     library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
     library("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
-    library("CJemalloc", apt: "libjemalloc-dev"),
     library("CIDN2", apt: "libidn2-dev"))
 
 let base = layer(

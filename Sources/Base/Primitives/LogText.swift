@@ -63,10 +63,6 @@ package struct LogText: ~Copyable {
     // These overloads are not generic: called unspecialized from another module, they would dominate the cost of a log line.
     package mutating func add(_ key: StaticString, _ value: [UInt8]) { value.withUnsafeBytes { add(key, bytes: $0) } }
 
-    package mutating func add(_ key: StaticString, _ value: ArraySlice<UInt8>) {
-        value.withUnsafeBytes { add(key, bytes: $0) }
-    }
-
     package mutating func add(_ key: StaticString, _ value: String) {
         var value = value
         value.withUTF8 { add(key, bytes: UnsafeRawBufferPointer($0)) }

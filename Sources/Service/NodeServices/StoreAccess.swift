@@ -31,7 +31,7 @@ extension Store {
         -> [StoreEntry]
     {
         var (entries, next) = ([StoreEntry](), prefix as String?)
-        // The last page reads past the prefix, so the first one is short.
+        // A page can include entries beyond the prefix. Most prefixes match few, so start with a small page.
         var size = 4
         while let after = next, after.hasPrefix(bytes: prefix), entries.count < limit {
             let page = try await query { [size] file throws(DatabaseError) in

@@ -121,7 +121,7 @@ extension AdminAPI {
         return query
     }
 
-    /// Parses `since` or `until`. Only a peer's may be in the future: its clock may be ahead, or it allows for clocks that are.
+    /// Parses `since` or `until`. A user must give a past time. A peer may give a future one, because clocks differ.
     func bound(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         if isPeer, let time = WallTime(rfc3339: text) { return time }
         return try Parse.past(text, name, now)

@@ -13,7 +13,7 @@ package struct BroadcastStore: Sendable {
         var total: ReportAnswer.Row
         var links: [ReportAnswer.Link]
         var counted: String
-        /// Whether a node did not respond. Nil in the reports of earlier releases.
+        /// True if a node did not respond during the count, so the figures may be too low. Earlier releases omit it.
         var isPartial: Bool?
     }
 

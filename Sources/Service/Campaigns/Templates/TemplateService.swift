@@ -120,7 +120,7 @@ package struct TemplateService: Service {
         func hasRoom(_ usage: (count: Int, bytes: Int)) -> Bool {
             usage.count < maximumTemplates && usage.bytes + bytes <= maximumTemplateBytes
         }
-        // Each figure is an upper bound for the next, and much cheaper to get.
+        // Try two cheap overestimates first. Read all of the owner's versions only if both exceed a limit.
         if hasRoom(try await store.totalUsage(at: now)) { return }
         if hasRoom(try await store.usage(of: owner)) { return }
         let all = try await store.all(of: owner)

@@ -43,17 +43,17 @@ package struct TemplateStore: Sendable {
         try await entries(prefix: TemplateStore.prefix(owner))
     }
 
-    /// The number of all owners' versions, and the size of the whole store. It reads no entries.
+    /// The number of template versions of all owners, and the size of the store's file in bytes. It reads no entries.
     func totalUsage(at now: WallTime) async throws(ServiceError) -> (count: Int, bytes: Int) {
         try await store.query { file throws(DatabaseError) in
             (try file.counts(at: now)[TemplateStore.versions] ?? 0, Int(clamping: try file.size()))
         }
     }
 
-    /// The number of the owner's versions, and the size of their contents as JSON.
+    /// The number of template versions that the owner has stored, and their total size in bytes as JSON.
     func usage(of owner: String?) async throws(ServiceError) -> (count: Int, bytes: Int) {
         let prefix = TemplateStore.prefix(owner)
-        // Replacing the prefix's final tab (0x09) by a line feed (0x0a) gives an upper bound for all of the owner's keys.
+        // The owner's store keys begin with "OWNER\t", so they all sort before "OWNER\n".
         let end = String(prefix.unicodeScalars.dropLast()) + "\n"
         return try await store.query { file throws(DatabaseError) in
             try file.usage(in: TemplateStore.contents, after: prefix, before: end)

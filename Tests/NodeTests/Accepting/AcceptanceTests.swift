@@ -51,6 +51,32 @@ struct AcceptanceTests {
         #expect(probe.status.counters.accepted == 0)
     }
 
+    @Test("after a restart, the idempotency key of a message that was answered 451 is free")
+    func keyOfTimedOutAccept() throws {
+        let key = Fingerprint(.key, high: 1, low: 2)
+        let probe = NodeProbe("up").started()
+        probe.submit()
+        probe.diskAnswers = .onDemand
+        probe.submit { $0.fingerprint = key }
+        probe.advance(.seconds(30))
+        probe.answerDisk()
+        let next = try probe.restarted()
+        let (id, ticket) = next.submit { $0.fingerprint = key }
+        #expect(next.answer(ticket) == 250 && next.message(id) != nil)
+    }
+
+    @Test("after a restart, the idempotency key of a cancelled message is still taken", arguments: ["ann", "baton"])
+    func keyOfCancelledMessage(operatorName: String) throws {
+        let key = Fingerprint(.key, high: 1, low: 2)
+        let probe = NodeProbe("up").started()
+        probe.submit()
+        let first = probe.submit { $0.fingerprint = key }
+        probe.feed(.command(Ticket(1000), Command(.cancel, first.id, by: operatorName)))
+        let next = try probe.restarted()
+        let (id, ticket) = next.submit { $0.fingerprint = key }
+        #expect(next.answer(ticket) == 250 && next.message(id) == nil)
+    }
+
     @Test("a client that goes away does not take its message with it")
     func clientGone() {
         let probe = NodeProbe("up").started()

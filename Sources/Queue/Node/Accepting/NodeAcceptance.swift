@@ -243,6 +243,9 @@ extension Node {
         if state == .serving { beginTry(key, now, &effects) } else { queue.schedule(key) }
     }
 
+    /// Stored in `cancel` frames, where it tells replicas that the client got no 250.
+    static let uncommittedReason = "not committed in time"
+
     /// Rejects submissions that were not committed in time, and appends a `cancel` frame so that they are never
     /// delivered.
     mutating func expireAccepts(_ now: Now, _ effects: inout [NodeEffect]) {
@@ -253,7 +256,7 @@ extension Node {
             else { continue }
             effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
             inbound.repeats.accepts.forget(queue[first.key].id)
-            appendCancel(first.key, by: Node.ownName, reason: "not committed in time", now, &effects)
+            appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason, now, &effects)
         }
     }
 

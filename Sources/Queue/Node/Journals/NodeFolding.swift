@@ -43,7 +43,10 @@ extension Node {
         case .release(let command): fold(command, .release, in: id)
         case .cancel(let command):
             fold(command, .cancel, in: id)
-            if command.by == Node.ownName { inbound.repeats.accepts.forget(command.message) }
+            // The name alone is not enough, because an operator's account may have the same one.
+            if command.by == Node.ownName, command.reason == Node.uncommittedReason {
+                inbound.repeats.accepts.forget(command.message)
+            }
         case .takeover(let takeover):
             egress.noteTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
             journals[id]?.lastWriter = takeover.owner.node

@@ -115,13 +115,15 @@ struct JournalEventReader {
         }
     }
 
-    private func message(_ id: MessageID, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
+    private mutating func message(_ id: MessageID, in file: OpenJournal, _ policy: Policy) throws -> AcceptedMessage? {
         if let known = recent[id] ?? older[id] { return known }
         guard let place = accepts[id] else { return nil }
         var found: AcceptedMessage?
         _ = try scanJournal(
             journal, from: place.lowerBound, length: place.upperBound, afterDamage: .stop,
             read: { try file.read(at: $0, count: $1) }, frame: { found = try message(of: $0, in: file, policy) })
+        // A message with many recipients has many outcomes, and each would decode the whole envelope again.
+        recent[id] = found
         return found
     }
 

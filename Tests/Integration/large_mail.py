@@ -3,9 +3,11 @@
 
 import base64
 import json
+import os
 import random
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
+from unittest.mock import patch
 
 from api_client import API, MESSAGE
 from event_support import Service, links
@@ -72,6 +74,9 @@ def send_all(node, content, count):
         list(pool.map(send, range(count)))
 
 
+# By default, jemalloc keeps freed pages for ten seconds (jemalloc(3), 'opt.dirty_decay_ms'). Depending on timing,
+# they add 10 to 30 MiB to each figure, which would hide the difference between two figures.
+@patch.dict(os.environ, MALLOC_CONF="dirty_decay_ms:0")
 def growth(content):
     """In MiB, while ten clients send the message at once."""
     with Stage() as stage:

@@ -43,7 +43,7 @@ extension Node {
         case .release(let command): fold(command, .release, in: id)
         case .cancel(let command):
             fold(command, .cancel, in: id)
-            // The name alone is not enough, because an operator's account may have the same one.
+            // A client that got 451 must be able to retry. Check the reason, because an operator can be named `baton` too.
             if command.by == Node.ownName, command.reason == Node.uncommittedReason {
                 inbound.repeats.accepts.forget(command.message)
             }

@@ -122,7 +122,7 @@ struct JournalEventReader {
         _ = try scanJournal(
             journal, from: place.lowerBound, length: place.upperBound, afterDamage: .stop,
             read: { try file.read(at: $0, count: $1) }, frame: { found = try message(of: $0, in: file, policy) })
-        // A message with many recipients has many outcomes, and each would decode the whole envelope again.
+        // Cache it. Otherwise a message with many recipients is decoded again for each of its many `outcome` frames.
         recent[id] = found
         return found
     }

@@ -176,6 +176,18 @@ def warning():
         equal(holds(service.node), [{"user": "shop", "to": ANN}], "holds")
 
 
+def untracked_links():
+    """Untracked API messages that differ only in a link are not copies, but identical ones are"""
+    with Stage() as stage:
+        service = Service(stage, tracking=False).start()
+        for number in range(70):
+            service.send("Build failed", BOB, html=f'<a href="https://ci.example.com/builds/{number:04}">Details</a>')
+            service.send("Again")
+        until(lambda: len(service.upstream.mail) == 140, "all messages arrive", 60)
+        warnings = findings(service.node, "sender-reputation")
+        equal([ANN in warning["you"] for warning in warnings], [True], "warnings about the identical messages")
+
+
 def ordinary_mail():
     """Alerts, a client's backlog, the archive copy, an exempt recipient and a provider's outage cause no finding"""
     with Stage() as stage:
@@ -195,4 +207,4 @@ def ordinary_mail():
 
 
 if __name__ == "__main__":
-    main(incidents, late_bounces, broadcast, scheduled_broadcast, warning, ordinary_mail)
+    main(incidents, late_bounces, broadcast, scheduled_broadcast, warning, untracked_links, ordinary_mail)

@@ -26,7 +26,10 @@ extension Node {
             defer { sketch = known }
             guard shared.senders.copies.recurs(known.subjectKey ^ recipient) else { continue }
             if !hasBody, let inline {
-                let isTracked = [StoredField.events, .list].contains { !$0.values(in: submission.headerFields).isEmpty }
+                // Untracked API mail has an empty `events` field.
+                let isTracked = [StoredField.events, .list].contains {
+                    $0.values(in: submission.headerFields).contains { !$0.isEmpty }
+                }
                 if isTracked { known.add(tracked: inline) } else { known.add(inline) }
                 hasBody = true
             }

@@ -13,6 +13,11 @@
 
 /// Two lower-case digits per byte.
 package func hexadecimal(_ bytes: [UInt8]) -> String {
-    let digits = bytes.flatMap { [hexadecimalDigit($0 >> 4), hexadecimalDigit($0 & 15)] }
-    return String(decoding: digits, as: UTF8.self).lowercased()
+    var digits = [UInt8](repeating: 0x20, count: 2 * bytes.count)
+    // The bit 0x20 makes a letter lower-case, and is already set in `0` to `9`.
+    for (index, byte) in bytes.enumerated() {
+        digits[2 * index] |= hexadecimalDigit(byte >> 4)
+        digits[2 * index + 1] |= hexadecimalDigit(byte & 15)
+    }
+    return String(decoding: digits, as: UTF8.self)
 }

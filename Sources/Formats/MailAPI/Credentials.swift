@@ -1,3 +1,5 @@
+internal import Primitives
+
 package enum Credentials: Sendable {
     case none
     /// The API key itself, from a bearer token, basic authentication or Postmark's header.
@@ -14,21 +16,21 @@ package enum Credentials: Sendable {
             self = .none
             return
         }
-        let words = header.split(separator: " ", maxSplits: 1)
-        let rest = words.count == 2 ? String(words[1].drop { $0 == " " }) : ""
-        switch words.first?.lowercased() {
-        case "bearer": self = .secret(Array(rest.utf8))
+        let words = Array(header.utf8).split(separator: 0x20, maxSplits: 1)
+        let rest = words.count == 2 ? Array(words[1].drop { $0 == 0x20 }) : []
+        switch words.first.map(String.init(lowercasing:)) {
+        case "bearer": self = .secret(rest)
         case "basic":
             // The user is `api`; the password is the key.
             var decoder = Base64Decoder()
             var text: [UInt8] = []
-            decoder.append(Array(rest.utf8), to: &text)
+            decoder.append(rest, to: &text)
             decoder.finish(into: &text)
             guard !decoder.isMalformed, let colon = text.firstIndex(of: 0x3a) else {
                 throw RequestError(.wrongKey, "Authorization", "expected base64 of api:KEY")
             }
             self = .secret(Array(text[(colon + 1)...]))
-        case "aws4-hmac-sha256": self = .signature(try RequestSignature(rest))
+        case "aws4-hmac-sha256": self = .signature(try RequestSignature(String(decoding: rest, as: UTF8.self)))
         default: throw RequestError(.missingKey, "Authorization", "expected Bearer and a key")
         }
     }

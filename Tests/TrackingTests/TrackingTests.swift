@@ -31,6 +31,12 @@ struct TrackingTests {
         #expect(HTMLText(Array(html.utf8)).text == "A & B…\n\n1 < 2\ngo ( http://a/?x&y )\n\n- http://b\n- Logo")
     }
 
+    @Test("the derived text collapses white space, except in preformatted text")
+    func derivedSpaces() {
+        let html = " a b  c \td <b>e</b> <pre>f g  h\n i </pre>"
+        #expect(HTMLText(Array(html.utf8)).text == "a b c d e\n\nf g  h\n i ")
+    }
+
     @Test("every document gets an unsubscribe link that a reader sees", arguments: 0..<500 as Range<UInt64>)
     func visibleLink(seed: UInt64) {
         let pieces = [

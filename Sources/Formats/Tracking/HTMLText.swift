@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// Converts the visible content of a UTF-8 HTML document to plain text. Each link's URL is written after its text.
 package struct HTMLText {
     /// The number of line breaks to write before and after each block element.
@@ -21,8 +23,8 @@ package struct HTMLText {
         }
         var scanner = HTMLScanner(html, readsConditionalComments: false)
         var link: (target: [UInt8], start: Int)?
-        while let tag = scanner.next(text: { write(decoded($0)) }) {
-            let element = tag.name.utf8.first == 0x2f ? String(tag.name.unicodeScalars.dropFirst()) : tag.name
+        while let tag = scanner.next(text: { if !$0.isEmpty { write(decoded($0)) } }) {
+            let element = tag.name.removing(prefix: "/") ?? tag.name
             pending.lineEnds = max(pending.lineEnds, HTMLText.lineEnds[element] ?? 0)
             if element == "a", let link = link.take() { write(link) }
             switch tag.name {
@@ -49,10 +51,19 @@ package struct HTMLText {
     }
 
     private mutating func write(_ text: [UInt8]) {
-        for byte in text {
+        var end = 0
+        while end < text.count {
+            let (start, byte) = (end, text[end])
+            end += 1
             guard byte > 0x20 || isPreformatted && (byte == 0x20 || byte == 0x0a) else {
                 pending.space = true
                 continue
+            }
+            // Words with single spaces between them are copied together.
+            while end < text.count,
+                text[end] > 0x20 || text[end] == 0x20 && end + 1 < text.count && text[end + 1] > 0x20
+            {
+                end += 1
             }
             if !bytes.isEmpty, pending.lineEnds > 0 {
                 bytes += repeatElement(0x0a, count: min(2, pending.lineEnds))
@@ -60,7 +71,7 @@ package struct HTMLText {
                 bytes.append(0x20)
             }
             pending = (0, false)
-            bytes.append(byte)
+            bytes += text[start..<end]
         }
     }
 }

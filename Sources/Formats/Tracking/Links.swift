@@ -106,7 +106,8 @@ package struct Link: Hashable, Sendable {
 
     /// Decodes the character references of an attribute value (HTML Standard, §13.2.5.72); nil if one is unknown here.
     static func decoded(_ value: ArraySlice<UInt8>, keepingUnknown: Bool = false) -> [UInt8]? {
-        guard value.contains(0x26) else { return Array(value) }
+        let text = Array(value)
+        guard text.firstIndex(of: 0x26, from: 0) != nil else { return text }
         var (result, rest) = ([UInt8](), value)
         while let byte = rest.popFirst() {
             guard byte == 0x26 else {

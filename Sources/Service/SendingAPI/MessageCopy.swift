@@ -35,7 +35,7 @@ struct MessageCopy: Sendable {
 
     /// Returns the copies of all valid entries, in order.
     static func all(of order: MailSender.Order, identity: String?) -> [MessageCopy] {
-        let attempt = identity ?? String(UInt64.random(in: 0 ... .max))
+        lazy var attempt = identity ?? String(UInt64.random(in: 0 ... .max))
         var copies: [MessageCopy] = []
         let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
         for case (let entry, .success(var request)) in order.call.messages.enumerated() {
@@ -128,14 +128,19 @@ struct MessageCopy: Sendable {
                 throw RequestError(.notNow, "the message cannot be written to disk; try again: \(error)")
             }
         }
+        // The header, the text and the HTML have the same unsubscribe link.
+        var unsubscribeLinks: [String: String] = [:]
         func link(_ kind: TrackingToken.Kind, _ detail: String) -> String {
+            if kind == .unsubscribe, let known = unsubscribeLinks[detail] { return known }
             let recipient = mail.envelope.recipients[0].description
             var token = TrackingToken(kind, message: id, user: mail.key.name, recipient: recipient, detail: detail)
             if kind == .unsubscribe, let from = request.from {
                 let domain = from.address.domainKey.truncated(toBytes: 64)
                 token.sender = from.name.isEmpty ? domain : "\(from.name.truncated(toBytes: 64)) (\(domain))"
             }
-            return context.url + context.keys.path(for: token)
+            let url = context.url + context.keys.path(for: token)
+            if kind == .unsubscribe { unsubscribeLinks[detail] = url }
+            return url
         }
         return Result { () throws(RequestError) in
             let source = try MessageWriter(request, boundary: LazyWriter.newBoundary())

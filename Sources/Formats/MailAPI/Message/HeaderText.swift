@@ -30,6 +30,10 @@ enum HeaderText {
     /// A complete header field, encoded as ASCII, folded, and ending in CRLF.
     static func line(_ name: String, _ value: String) throws(RequestError) -> [UInt8] {
         var bytes = Array("\(name): ".utf8)
+        // Most fields are ASCII and fit on one line of 76 characters, so they need neither encoding nor folding.
+        if bytes.count + value.utf8.count <= 76, value.utf8.allSatisfy({ $0 < 0x80 }) {
+            return bytes + value.utf8 + "\r\n".utf8
+        }
         FoldedField.append(value.utf8, to: &bytes)
         let field = EncodedField(name.lowercased(), bytes + [0x0d, 0x0a]).bytes
         guard field.split(separator: 0x0a).allSatisfy({ $0.count <= maximumLineLength + 1 }) else {

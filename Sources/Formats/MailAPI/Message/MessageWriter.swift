@@ -56,9 +56,11 @@ package final class MessageWriter: Sendable {
             case .text(let text) where text.variables == nil: text.part
             default: nil
             }
-        guard cachesParts, let shared else { return PartEncoder(piece) }
+        // Create the encoder first: it reads the part's cache, which is locked during `encoded`.
+        var encoder = PartEncoder(piece)
+        guard cachesParts, let shared else { return encoder }
         let encoded = shared.encoded {
-            var (encoder, bytes) = (PartEncoder(piece), [UInt8]())
+            var bytes: [UInt8] = []
             while encoder.append(to: &bytes) {}
             return bytes
         }
@@ -82,6 +84,8 @@ private enum PartEncoder {
         self =
             switch piece {
             case .literal(let bytes): .literal(bytes[...])
+            case .text(let text) where text.isSevenBit && text.variables == nil && text.part.lines.addedBytes == 0:
+                .verbatim(BodyFileReader(text.part.file), skipsMailboxLine: false)
             case .text(let text):
                 .text(FilledText.Reader(text), LineEnds(), text.isSevenBit ? nil : QuotedPrintableLines())
             case .base64(let part): .base64(BodyFileReader(part.file), rest: [])

@@ -111,9 +111,9 @@ struct PlaceholderReader: Sendable {
         let limit = buffer.endIndex - (hasMore ? Placeholders.maximumLength : 0)
         var index = syntax == .literal([]) ? limit : buffer.startIndex
         while index < limit {
-            if firstBytes[Int(buffer[index])],
-                let length = syntax.match(buffer[index...].prefix(Placeholders.maximumLength), &comparisons)
-            {
+            index = buffer[index..<limit].firstIndex { [firstBytes] in firstBytes[Int($0)] } ?? limit
+            guard index < limit else { break }
+            if let length = syntax.match(buffer[index...].prefix(Placeholders.maximumLength), &comparisons) {
                 guard index == buffer.startIndex else { break }
                 found += 1
                 defer { buffer = buffer.dropFirst(length) }

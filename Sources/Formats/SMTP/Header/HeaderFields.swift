@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A header's fields as text, for lookups by name. Accepts bare LFs, and bounds the number and length of the fields.
 struct HeaderFields {
     struct Field {
@@ -42,12 +44,13 @@ struct HeaderFields {
     func values(_ name: String) -> [String] { fields.lazy.filter { $0.name == name }.map(\.value) }
 
     private mutating func append(_ field: HeaderReader.Field, in bytes: [UInt8]) {
-        let name = String(decoding: bytes[field.name], as: UTF8.self).lowercased()
+        let name = String(lowercasing: bytes[field.name])
         guard fields.count < Self.limit || (Self.essentialNames.contains(name) && value(name) == nil) else { return }
         var (text, rest) = ("", field.value)
         while !rest.isEmpty, case let room = Self.valueLimit - text.utf8.count, room > 0 {
             let line = LineRange(bytes, from: rest.lowerBound, to: rest.upperBound)
-            let words = bytes[line.text].drop(while: isBlank).prefix(room).reversed().drop(while: isBlank).reversed()
+            var words = bytes[line.text].drop(while: isBlank).prefix(room)
+            while let last = words.last, isBlank(last) { words.removeLast() }
             if !words.isEmpty { text += (text.isEmpty ? "" : " ") + String(decoding: words, as: UTF8.self) }
             rest = line.next..<rest.upperBound
         }

@@ -8,7 +8,7 @@ package enum FoldedField {
     package static func append(_ text: some Collection<UInt8>, to bytes: inout [UInt8]) {
         var length = bytes.count - (bytes.lastIndex(of: 0x0a).map { $0 + 1 } ?? 0)
         var isFirst = true
-        for word in text.split(separator: 0x20, omittingEmptySubsequences: false) {
+        for word in Array(text).split(separator: 0x20, omittingEmptySubsequences: false) {
             if !isFirst {
                 // Avoid folding after a space, because some programs strip trailing white space.
                 let limit = bytes.last == 0x20 ? maximumLineLength : lineLength

@@ -59,7 +59,7 @@ package struct HTMLText {
                 pending.space = true
                 continue
             }
-            // Words with single spaces between them are copied together.
+            // For speed, copy a whole run of words at once. A single space between two words needs no collapsing.
             while end < text.count,
                 text[end] > 0x20 || text[end] == 0x20 && end + 1 < text.count && text[end + 1] > 0x20
             {

@@ -128,7 +128,7 @@ struct MessageCopy: Sendable {
                 throw RequestError(.notNow, "the message cannot be written to disk; try again: \(error)")
             }
         }
-        // The header, the text and the HTML have the same unsubscribe link.
+        // Encrypt each unsubscribe link once, although it appears in the header, the text and the HTML.
         var unsubscribeLinks: [String: String] = [:]
         func link(_ kind: TrackingToken.Kind, _ detail: String) -> String {
             if kind == .unsubscribe, let known = unsubscribeLinks[detail] { return known }

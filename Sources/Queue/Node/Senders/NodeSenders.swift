@@ -26,7 +26,7 @@ extension Node {
             defer { sketch = known }
             guard shared.senders.copies.recurs(known.subjectKey ^ recipient) else { continue }
             if !hasBody, let inline {
-                // Untracked API mail has an empty `events` field.
+                // Test the values: all API mail has an `events` field, which is empty unless opens or clicks are tracked.
                 let isTracked = [StoredField.events, .list].contains {
                     $0.values(in: submission.headerFields).contains { !$0.isEmpty }
                 }

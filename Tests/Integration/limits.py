@@ -144,8 +144,40 @@ def saturation():
         set_limit(advised)
         for one in cluster.nodes:
             equal(command(one, "reload").returncode, 0, "exit status of reload")
+        equal(node.problems().get("upstream-saturated"), None, "the advice before the new limit was measured")
         until(lambda: "upstream-saturated" not in node.problems() and node.queued() < backlog, "the queue shrinks", 120)
         return f"{advised} connections for 24 messages a second"
+
+
+def slow_and_saturated():
+    """An upstream that is slower than its rate-limited partner is also reported as saturated"""
+    with Stage() as stage:
+        node = stage.node([Counting(stage, delay=1).port, Counting(stage).port])
+        node.configuration["upstreams"][0]["maximumConnections"] = 2
+        node.configuration["upstreams"][1]["rate"] = "3/s"
+        node.write()
+        stage.spawn([BATON, "send", "--server", f"127.0.0.1:{node.start().port}", "--rate", "8/s", "--count", "100000"],
+                    f"{stage.directory}/send.log")
+        problem = until(lambda: node.problems().get("upstream-saturated"), "status names upstream-saturated", 120)
+        check("raise maximumConnections of up1" in problem["you"], problem["you"])
+
+
+def provider_connections():
+    """A node that gets none of the provider's connections does not blame its network"""
+    with Stage() as stage:
+        def greet(session, step, _):
+            if step == "connect" and session is not upstream.sessions[0]:
+                return "421 4.7.0 Too many concurrent connections"
+
+        upstream = Upstream(stage, greet)
+        cluster = stage.cluster([upstream.port]).start()
+        stage.spawn([BATON, "send", "--server", f"127.0.0.1:{cluster.ports[0]}", "--rate", "1/s", "--count", "90"],
+                    f"{stage.directory}/send.log")
+        until(lambda: upstream.mail, "the first node has the connection")
+        stage.spawn([BATON, "send", "--server", f"127.0.0.1:{cluster.ports[1]}", "--rate", "1/s", "--count", "90"],
+                    f"{stage.directory}/send2.log")
+        problem = until(lambda: cluster.nodes[1].problems().get("upstream-unreachable-here"), "status names it", 60)
+        check("lower maximumConnections" in problem["you"], problem["you"])
 
 
 def daily_burst():
@@ -248,5 +280,5 @@ def partition():
 
 
 if __name__ == "__main__":
-    main(connections, saturation, daily_burst, rolling_quota, quota_reserve,
+    main(connections, saturation, slow_and_saturated, provider_connections, daily_burst, rolling_quota, quota_reserve,
          *map(slow, (budget, rate, daily_quota, partition)))

@@ -58,6 +58,8 @@ struct Lane: ~Copyable, Sendable {
     var retriesPausedUntil: Instant?
     /// How often retries were paused since the last delivery.
     var retryPauses = 0
+    /// Whether the upstream was last marked down because it allowed no further connection.
+    var isDownForConcurrency = false
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
     private(set) var paced: [Paced] = []
     private var pacedTurn = 0
@@ -109,6 +111,7 @@ struct Lane: ~Copyable, Sendable {
         replacesNullSender = !new.nullSender
         recipientLimit = .max
         refusedCount = .max
+        backlog = BacklogWatch()
     }
 
     mutating func moved(to lane: Int, at now: Instant) {

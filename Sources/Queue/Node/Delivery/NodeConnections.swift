@@ -82,7 +82,7 @@ extension Node {
             }
             takeDown(
                 lane, failure.description, stage: failure.stage,
-                isAccess: isRefusal ?? failure.isAboutAccess, now, &effects)
+                isAccess: isRefusal ?? failure.isAboutAccess, isConcurrency: against == .concurrency, now, &effects)
         }
     }
 
@@ -120,10 +120,14 @@ extension Node {
 
     /// Marks an upstream as down and routes its queued jobs again.
     ///
-    /// - Parameter isAccess: Whether the upstream denied access, for example by rejecting the login.
+    /// - Parameters:
+    ///   - isAccess: Whether the upstream denied access, for example by rejecting the login.
+    ///   - isConcurrency: Whether it replied that it has too many connections.
     mutating func takeDown(
-        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, _ now: Now, _ effects: inout [NodeEffect]
+        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool = false, _ now: Now,
+        _ effects: inout [NodeEffect]
     ) {
+        outbound.lanes[lane].isDownForConcurrency = isConcurrency
         let wasUp = router.health[lane].condition == .up
         let wait =
             isAccess

@@ -1,51 +1,81 @@
 internal import Primitives
 internal import Routing
 
-/// Compares the mail that arrives for an upstream with the mail that leaves, while jobs wait for its connections.
+/// Compares the mail that arrives for an upstream with the mail that leaves, while jobs wait for its connections or limits.
 struct BacklogWatch: Sendable {
     private static let period = Duration.seconds(10)
 
     /// The transactions that have ended in the current period.
     var finished = 0
-    private var start: (at: Instant, ready: Int)?
+    private var start: (at: Instant, waiting: Int)?
     /// Arrivals divided by departures, in the last two periods.
     private var loads = (0.0, 0.0)
+    /// Since when there has always been a job that lacks only a connection.
+    private var readySince: Instant?
 
     /// The lower load of the last two periods, so that a single burst does not count as a growing backlog.
     var load: Double { min(loads.0, loads.1) }
 
-    mutating func sample(ready: Int, at now: Instant) {
-        guard ready > 0 else { return self = BacklogWatch() }
+    func lacksConnections(at now: Instant) -> Bool { readySince.map { now - $0 >= BacklogWatch.period } ?? false }
+
+    mutating func sample(waiting: Int, hasReady: Bool, at now: Instant) {
+        guard waiting > 0 else { return self = BacklogWatch() }
+        readySince = hasReady ? readySince ?? now : nil
         if let start {
             guard now - start.at >= BacklogWatch.period else { return }
-            loads = (loads.1, finished > 0 ? Double(finished + ready - start.ready) / Double(finished) : 0)
+            loads = (loads.1, finished > 0 ? Double(finished + waiting - start.waiting) / Double(finished) : 0)
         }
-        (start, finished) = ((now, ready), 0)
+        (start, finished) = ((now, waiting), 0)
     }
 }
 
+/// Reports an upstream's queue that keeps growing, and the limit that causes it.
 extension Node {
-    /// Saturation is reported only if the median transaction takes this long. Below it, the CPU is the more likely bottleneck.
+    /// Connections are blamed only if the median transaction takes this long. Below it, the CPU is the more likely bottleneck.
     private static let slowTransaction = Duration.milliseconds(20)
     private static let connectionHeadroom = 1.25
 
     func saturationProblem(_ lane: Int, at now: Now) -> Problem? {
-        // A transaction waits for a commit, so a slow disk keeps the connections busy too.
-        guard diskProblem == nil else { return nil }
-        let (upstream, load) = (outbound.lanes[lane].upstream, outbound.lanes[lane].backlog.load)
+        // Limits are divided among the nodes by demand, so this node's load is about the same as the whole cluster's.
+        let load = outbound.lanes[lane].backlog.load
+        // A slow disk or a stalled upstream keeps connections busy too, but more of them would not help.
+        guard load > 1.02, diskProblem == nil, outbound.lanes[lane].stalledFor == nil, router.health[lane].isUsable,
+            !router.health[lane].isRefusing, let cause = cause(ofLoad: load, lane, now)
+        else { return nil }
+        let name = outbound.lanes[lane].upstream.name
+        return Problem(
+            .upstreamSaturated, severity: cause.severity, subject: name,
+            summary: "the queue for \(name) grows, because \(cause.limit) only \(Int(100 / load))% of its mail",
+            messages: outbound.lanes[lane].countWaiting(), effect: "messages are delayed",
+            baton: "keeps to the limit, and sends mail of a higher priority first", you: cause.remedy)
+    }
+
+    private func cause(
+        ofLoad load: Double, _ lane: Int, _ now: Now
+    ) -> (severity: Problem.Severity, limit: String, remedy: String)? {
+        let upstream = outbound.lanes[lane].upstream
+        let alternative = "or add another upstream to the route: baton upstreams show \(upstream.name)"
+        guard outbound.lanes[lane].backlog.lacksConnections(at: now.instant) else {
+            guard !outbound.lanes[lane].paced.isEmpty else { return nil }
+            // Only a warning, because operators set a rate in order to spread bulk mail over time.
+            return (.warning, "its sending limits allow", "raise the limit if the provider allows it, \(alternative)")
+        }
+        if router.health[lane].isRamping {
+            return (
+                .degraded, "it refuses more connections, and the open ones carry",
+                "ask the provider for more connections, \(alternative)"
+            )
+        }
         // One connection below the limit counts as full, because a closed connection takes a moment to reopen.
-        guard load > 1.02, outbound.lanes[lane].hasReady(), !router.health[lane].isRamping,
-            outbound.lanes[lane].open + 1 >= router.limits.connections(upstream: lane, at: now.instant),
+        guard outbound.lanes[lane].open + 1 >= router.limits.connections(upstream: lane, at: now.instant),
             let median = outbound.lanes[lane].times.median, median >= Node.slowTransaction
         else { return nil }
-        // Connections are divided among the nodes by demand, so this node's load is about the same as the whole cluster's.
         let needed = Int((Double(upstream.maximumConnections) * load * Node.connectionHeadroom).rounded(.up))
-        return Problem(
-            .upstreamSaturated, severity: .degraded, subject: upstream.name,
-            summary: "the queue for \(upstream.name) grows, because its \(upstream.maximumConnections) connections "
-                + "carry only \(Int(100 / load))% of its mail",
-            messages: outbound.lanes[lane].readyCount, effect: "messages wait for a connection",
-            baton: "keeps to maximumConnections, and sends mail of a higher priority first",
-            you: "raise maximumConnections of \(upstream.name) to \(needed), if the provider allows it")
+        let others = router.limits.used(upstream: lane, at: now.instant)
+            .filter { $0.name != "connections" && $0.used * load > $0.limit }.map { ", and its limit of \($0.name)" }
+        return (
+            .degraded, "its \(upstream.maximumConnections) connections carry",
+            "raise maximumConnections of \(upstream.name) to \(needed)\(others.joined()), if the provider allows it"
+        )
     }
 }

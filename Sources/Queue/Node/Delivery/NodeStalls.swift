@@ -34,8 +34,8 @@ extension Node {
         guard now.instant >= outbound.stalls.next else { return }
         outbound.stalls.last = now.instant
         for lane in outbound.lanes.indices {
-            let ready = outbound.lanes[lane].readyCount
-            outbound.lanes[lane].backlog.sample(ready: ready, at: now.instant)
+            let (waiting, hasReady) = (outbound.lanes[lane].countWaiting(), outbound.lanes[lane].hasReady())
+            outbound.lanes[lane].backlog.sample(waiting: waiting, hasReady: hasReady, at: now.instant)
         }
         let usual = outbound.lanes.indices.filter { router.health[$0].isUsable }
             .map { outbound.lanes[$0].responseTimes.usual ?? .zero }

@@ -44,7 +44,7 @@ extension Destinations {
     func problem(at now: Now) -> Problem? {
         guard parkedCount >= Destinations.problematic, let worst = worst(1, at: now).first else { return nil }
         let others = limitedCount - 1
-        let since = (now.wall - worst.since).short
+        let duration = (now.wall - worst.since).short
         let baton: String
         switch worst.state {
         case .closed:
@@ -55,7 +55,7 @@ extension Destinations {
         }
         return Problem(
             .destinationDeferred, severity: .warning,
-            summary: "\(worst.domain) has been deferring mail since \(since): \(worst.lastReply)"
+            summary: "\(worst.domain) has been deferring mail for \(duration): \(worst.lastReply)"
                 + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
             effect: "\(parkedCount) messages wait without delaying other mail; none bounces before its lifetime ends",
             baton: baton, you: "list all destinations: baton queue summary --by destination")

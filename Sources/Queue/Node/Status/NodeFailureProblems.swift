@@ -45,8 +45,11 @@ extension Node {
             symptoms.append("failed \(Int((trouble.failureShare * 100).rounded())) % of its recent transactions")
         }
         if let delay = trouble.delaySeconds {
-            let usual = trouble.usualSeconds.map { " (usually \(Duration.seconds($0).short))" } ?? ""
-            symptoms.append("takes \(Duration.seconds(delay).short) or more to reply\(usual)")
+            // An upstream that has been slow from the start is slow only compared with the others.
+            let usual = trouble.usualSeconds.flatMap {
+                $0 < delay / 2 ? " (usually \(Duration.seconds($0).short))" : nil
+            }
+            symptoms.append("takes \(Duration.seconds(delay).short) or more to reply\(usual ?? "")")
         }
         var baton = "tries other upstreams at once, and ejects this one if they do better"
         if let left = trouble.ejectedSeconds {

@@ -7,7 +7,8 @@ extension Node {
         guard !router.health[lane].isOff else { return [] }
         return [
             circuitProblem(lane, at: now) ?? refusalProblem(lane, at: now) ?? denialProblem(lane, at: now)
-                ?? failureProblem(lane, at: now) ?? saturationProblem(lane, at: now),
+                ?? failureProblem(lane, at: now),
+            saturationProblem(lane, at: now),
             stormProblem(lane, hasHeldMail: hasHeldMail, at: now),
             budgetProblem(lane) ?? quotaProblem(lane, at: now),
             certificateProblem(lane, at: now),
@@ -65,7 +66,9 @@ extension Node {
                 effect: "this node's mail uses the other upstreams, or is delayed by a few seconds; it is still "
                     + "used by \(working.joined(separator: " and "))",
                 baton: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
-                you: "check this node's network routes, firewall, CA file and address: baton doctor")
+                you: outbound.lanes[lane].isDownForConcurrency
+                    ? "lower maximumConnections of \(name) to the provider's limit, so that the nodes share it"
+                    : "check this node's network routes, firewall, CA file and address: baton doctor")
         case .loginFailed(let reply):
             return Problem(
                 .upstreamLoginFailed, severity: severity, subject: name,

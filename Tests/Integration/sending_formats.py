@@ -226,6 +226,14 @@ def lenient():
             equal(message.get_body().get_content().strip(), "hello", "the part that readers show")
 
 
+def long_words():
+    """a subject's overlong word arrives whole, and one in another field is rejected"""
+    with providers() as api:
+        for subject in ("x" * 1200, f"Grüße {'x' * 990} and {'y' * 5000}!"):
+            equal(api.message(api.resend(subject=subject))["Subject"], subject, "the subject")
+        api.rejected(api.resend(headers={"X-Token": "x" * 1200}), "without a space")
+
+
 def parts():
     """invitations, attached messages, inline images, legacy charsets and Return-Path"""
     with providers() as api:
@@ -476,5 +484,5 @@ def round_trip():
 
 
 if __name__ == "__main__":
-    main(suppressed, bypass, recipients, responses, copies, released_keys, test_token, lenient, parts, variables,
-         control_headers, header_options, smtp, round_trip)
+    main(suppressed, bypass, recipients, responses, copies, released_keys, test_token, lenient, long_words, parts,
+         variables, control_headers, header_options, smtp, round_trip)

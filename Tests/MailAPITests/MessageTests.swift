@@ -66,7 +66,10 @@ import Testing
 
     @Test(arguments: ["x", " "]) func whatCantBeFoldedIsRefused(letter: String) {
         let text = "x\(String(repeating: letter, count: 1200))x"
-        #expect(refusal("\"text\": \"x\", \"subject\": \"\(text)\"")?.kind == .malformed)
+        #expect(
+            refusal(#""text": "x", "headers": {"X-Token": "\#(text)"}"#)?.sentence.contains("without a space") == true)
+        // A subject's long word is split into encoded words.
+        #expect(refusal(#""text": "x", "subject": "\#(text)""#)?.kind == (letter == "x" ? nil : .malformed))
     }
 
     @Test func partsStandWhereTheyBelong() throws {

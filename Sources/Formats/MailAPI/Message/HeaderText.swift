@@ -30,12 +30,14 @@ enum HeaderText {
     /// A complete header field, encoded as ASCII, folded, and ending in CRLF.
     static func line(_ name: String, _ value: String) throws(RequestError) -> [UInt8] {
         var bytes = Array("\(name): ".utf8)
-        // Most fields are ASCII and fit on one line of 76 characters, so they need neither encoding nor folding.
-        if bytes.count + value.utf8.count <= 76, value.utf8.allSatisfy({ $0 < 0x80 }) {
+        // Most fields are ASCII and fit on one line, so they need neither encoding nor folding.
+        if bytes.count + value.utf8.count <= FoldedField.lineLength, value.utf8.allSatisfy({ $0 < 0x80 }) {
             return bytes + value.utf8 + "\r\n".utf8
         }
         FoldedField.append(value.utf8, to: &bytes)
-        let field = EncodedField(name.lowercased(), bytes + [0x0d, 0x0a]).bytes
+        // A subject is read by people, so an overlong word can be split into encoded words. Programs might not decode other fields.
+        let scope: EncodedField.Scope = name.lowercased() == "subject" ? .longWords : .text
+        let field = EncodedField(name.lowercased(), bytes + [0x0d, 0x0a], encoding: scope).bytes
         guard field.split(separator: 0x0a).allSatisfy({ $0.count <= maximumLineLength + 1 }) else {
             throw RequestError(
                 .malformed, name,

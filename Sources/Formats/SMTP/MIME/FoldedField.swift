@@ -1,7 +1,7 @@
 /// Folds header lines before spaces (RFC 5322 §2.2.3).
 package enum FoldedField {
     /// The preferred and the maximum length of a header line (§2.1.1).
-    private static let lineLength = 76
+    package static let lineLength = 76
     package static let maximumLineLength = ContentCollector.maximumLine - 2
 
     /// Appends folded text to a line that has already begun, such as `Subject: `.

@@ -25,6 +25,20 @@ struct ScheduleTests {
         return ends
     }
 
+    @Test("new mail is sent from memory, and mail that has waited from the disk")
+    func leavesMemory() throws {
+        let probe = NodeProbe("up") { $0.retry = [.minutes(2)] }.started()
+        let (id, _) = probe.submit()
+        try probe.connect("up")
+        #expect(try probe.transaction(of: id).content.frame != nil)
+        probe.end(try probe.transaction(of: id), .deferred(450))
+        probe.advance(.minutes(1))
+        try probe.deliver(probe.submit(to: "r@c.example").id)
+        probe.advance(.minutes(2))
+        try probe.connect("up")
+        #expect(try probe.transaction(of: id).content.frame == nil)
+    }
+
     @Test("the waits are those of the configuration, the last one repeats, each with a tenth of jitter")
     func waits() throws {
         let probe = NodeProbe("up") { $0.retry = [.minutes(1), .minutes(5), .minutes(30)] }.started()

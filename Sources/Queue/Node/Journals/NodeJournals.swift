@@ -113,7 +113,7 @@ extension Node {
         while let id = journals.popUnwritten() {
             guard let new = journals.takeUnwritten(of: id), !new.bytes.isEmpty else { continue }
             let accepted = new.accepts.filter { queue.contains($0) }
-            let segment = queue.segments.add(new.bytes, at: new.start, messages: accepted.count)
+            let segment = queue.segments.add(new.bytes, at: new.start, messages: accepted.count, now: now.instant)
             for key in accepted { queue[key].segment = segment }
             journals.hasWritten = true
             carryOut(

@@ -11,10 +11,13 @@ struct RecentSegments: Sendable {
         let start: UInt64
         /// The number of unfinished messages in the segment.
         var messages: Int
+        let added: Instant
     }
 
     /// The cache's capacity in bytes.
     private static let limit = 32 << 20
+    /// Mail that is still here after this long is deferred, held or in a backlog, so a disk read hardly delays it.
+    private static let lifetime = Duration.seconds(30)
 
     private var segments = Slab<Segment>()
     /// The segments' keys, oldest first. Keys of dropped segments are removed lazily.
@@ -22,12 +25,18 @@ struct RecentSegments: Sendable {
     private var size = 0
 
     /// Caches a segment. Returns nil, without caching it, if it contains no message.
-    mutating func add(_ bytes: [UInt8], at start: UInt64, messages: Int) -> Key? {
+    mutating func add(_ bytes: [UInt8], at start: UInt64, messages: Int, now: Instant) -> Key? {
         guard messages > 0 else { return nil }
-        let key = segments.insert(Segment(bytes: bytes, start: start, messages: messages))
+        let key = segments.insert(Segment(bytes: bytes, start: start, messages: messages, added: now))
         order.append(key)
         size += bytes.count
-        while size > RecentSegments.limit, let oldest = order.popFirst() { drop(oldest) }
+        while let oldest = order.first,
+            size > RecentSegments.limit || !segments.contains(oldest)
+                || now - segments[oldest].added > RecentSegments.lifetime
+        {
+            _ = order.popFirst()
+            drop(oldest)
+        }
         if order.count > 2 * segments.count + 1024 { order.removeAll { !segments.contains($0) } }
         return key
     }

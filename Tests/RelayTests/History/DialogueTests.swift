@@ -62,14 +62,15 @@ struct DialogueTests {
         #expect(lines(dialogues.of(id)) == [["baton: RSET"]])
     }
 
-    @Test("the oldest are forgotten first, and refusals stay while others pass")
-    func bounded() throws {
+    @Test("the oldest are forgotten first, and refusals stay while others pass", arguments: [false, true])
+    func bounded(isGreetingLong: Bool) throws {
         var dialogues = Dialogues()
         let text = String(repeating: "x", count: 10_000)
         for number in 0..<2000 as Range<UInt64> {
             var recorder = DialogueRecorder()
+            if isGreetingLong { hear(text, &recorder) }
             recorder.begin(number)
-            say(text, &recorder)
+            say(isGreetingLong ? "RSET" : text, &recorder)
             let words = recorder.end(number)
             dialogues.keep(
                 try #require(words), of: MessageID(ULID(high: 1, low: number)), attempt: 1, at: "ses", "",

@@ -36,6 +36,7 @@ struct DialogueRecorder {
     /// The offset in `words` of each unfinished transaction, oldest first.
     private var begun: [(transaction: UInt64, place: Int)] = []
     private var hasBegun = false
+    private var hasEnded = false
     /// Whether the oldest transaction's final dot was sent. Everything recorded before the dot belongs to that transaction.
     private var isDotWritten = false
 
@@ -92,7 +93,8 @@ struct DialogueRecorder {
         let next = begun.first?.place ?? words.count
         words.removeFirst(next)
         for index in begun.indices { begun[index].place -= next }
-        return Dialogues.Words(opening: opening, transaction: ended)
+        defer { hasEnded = true }
+        return Dialogues.Words(opening: opening, transaction: ended, size: ended.count + (hasEnded ? 0 : opening.count))
     }
 
     private static func write(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer, to words: inout [UInt8]) {
@@ -117,6 +119,8 @@ struct Dialogues {
     struct Words {
         var opening: [UInt8]
         var transaction: [UInt8]
+        /// The bytes that this adds to memory. A connection's transcripts share `opening`, so only the first counts it.
+        var size: Int
     }
 
     private struct Kept {
@@ -147,10 +151,8 @@ struct Dialogues {
 
     private static func add(_ one: Kept, to memory: inout Memory) {
         memory.kept.append(one)
-        memory.size += one.words.transaction.count
-        while memory.size > limit, let oldest = memory.kept.popFirst() {
-            memory.size -= oldest.words.transaction.count
-        }
+        memory.size += one.words.size
+        while memory.size > limit, let oldest = memory.kept.popFirst() { memory.size -= oldest.words.size }
     }
 
     func of(_ message: MessageID) -> [Dialogue] {

@@ -110,7 +110,7 @@ class Plan:
         """Instructions per message: up to 10 % above the measured counts, which are higher with assertions."""
         plain, signed = ("264000", "558000") if self.is_thorough else ("409000", "727000")
         # The whole service gets 20 %, because its batches depend on timing.
-        service = "5430000" if self.is_thorough else "6400000"
+        service = "5430000" if self.is_thorough else "5880000"
         return {
             "for a plain message": ["--at-most", plain],
             "for a signed message":

@@ -149,6 +149,19 @@ def saturation():
         return f"{advised} connections for 24 messages a second"
 
 
+def valid_advice():
+    """Even for a flood of mail, status advises a maximumConnections that the configuration accepts"""
+    with Stage() as stage:
+        node = stage.node([Counting(stage, delay=4).port]).start()
+        stage.spawn([BATON, "send", "--server", f"127.0.0.1:{node.port}", "--rate", "3000/s", "--count", "300000",
+                     "--size", "1KiB", "--sessions", "50"], f"{stage.directory}/send.log")
+        problem = until(lambda: node.problems().get("upstream-saturated"), "status names upstream-saturated", 120)
+        advised = int(re.search(r"maximumConnections of up1 to (\d+)", problem["you"])[1])
+        node.configuration["upstreams"][0]["maximumConnections"] = advised
+        node.write()
+        equal(command(node, "reload").returncode, 0, f"exit status of reload with {advised} connections")
+
+
 def slow_and_saturated():
     """An upstream that is slower than its rate-limited partner is also reported as saturated"""
     with Stage() as stage:
@@ -281,4 +294,4 @@ def partition():
 
 if __name__ == "__main__":
     main(connections, saturation, slow_and_saturated, provider_connections, daily_burst, rolling_quota, quota_reserve,
-         *map(slow, (budget, rate, daily_quota, partition)))
+         *map(slow, (valid_advice, budget, rate, daily_quota, partition)))

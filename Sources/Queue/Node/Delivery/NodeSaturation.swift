@@ -10,7 +10,7 @@ struct BacklogWatch: Sendable {
     private var start: (at: Instant, waiting: Int)?
     /// Arrivals divided by departures, in the last two periods.
     private var loads = (0.0, 0.0)
-    /// Since when there has always been a job that lacks only a connection.
+    /// Since when jobs have been waiting for a connection without interruption.
     private var readySince: Instant?
 
     /// The lower load of the last two periods, so that a single burst does not count as a growing backlog.
@@ -38,7 +38,7 @@ extension Node {
     func saturationProblem(_ lane: Int, at now: Now) -> Problem? {
         // Limits are divided among the nodes by demand, so this node's load is about the same as the whole cluster's.
         let load = outbound.lanes[lane].backlog.load
-        // A slow disk or a stalled upstream keeps connections busy too, but more of them would not help.
+        // Skip a slow disk and a stalled upstream: they keep connections busy too, but more connections would not help.
         guard load > 1.02, diskProblem == nil, outbound.lanes[lane].stalledFor == nil, router.health[lane].isUsable,
             !router.health[lane].isRefusing, let cause = cause(ofLoad: load, lane, now)
         else { return nil }
@@ -57,7 +57,7 @@ extension Node {
         let alternative = "or add another upstream to the route: baton upstreams show \(upstream.name)"
         guard outbound.lanes[lane].backlog.lacksConnections(at: now.instant) else {
             guard !outbound.lanes[lane].paced.isEmpty else { return nil }
-            // Only a warning, because operators set a rate in order to spread bulk mail over time.
+            // This is only a warning: a queue behind a rate limit is normal while bulk mail arrives.
             return (.warning, "its sending limits allow", "raise the limit if the provider allows it, \(alternative)")
         }
         if router.health[lane].isRamping {
@@ -70,7 +70,9 @@ extension Node {
         guard outbound.lanes[lane].open + 1 >= router.limits.connections(upstream: lane, at: now.instant),
             let median = outbound.lanes[lane].times.median, median >= Node.slowTransaction
         else { return nil }
-        let needed = Int((Double(upstream.maximumConnections) * load * Node.connectionHeadroom).rounded(.up))
+        let wanted = Double(upstream.maximumConnections) * load * Node.connectionHeadroom
+        // The configuration rejects a `maximumConnections` above 10,000.
+        let needed = Int(min(wanted, 10_000).rounded(.up))
         let others = router.limits.used(upstream: lane, at: now.instant)
             .filter { $0.name != "connections" && $0.used * load > $0.limit }.map { ", and its limit of \($0.name)" }
         return (

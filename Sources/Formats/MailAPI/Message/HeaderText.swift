@@ -35,7 +35,7 @@ enum HeaderText {
             return bytes + value.utf8 + "\r\n".utf8
         }
         FoldedField.append(value.utf8, to: &bytes)
-        // A subject is read by people, so an overlong word can be split into encoded words. Programs might not decode other fields.
+        // Split overlong words into encoded words (RFC 2047) only in the subject, which mail clients always decode.
         let scope: EncodedField.Scope = name.lowercased() == "subject" ? .longWords : .text
         let field = EncodedField(name.lowercased(), bytes + [0x0d, 0x0a], encoding: scope).bytes
         guard field.split(separator: 0x0a).allSatisfy({ $0.count <= maximumLineLength + 1 }) else {

@@ -16,7 +16,7 @@ struct RecentSegments: Sendable {
 
     /// The cache's capacity in bytes.
     private static let limit = 32 << 20
-    /// Mail that is still here after this long is deferred, held or in a backlog, so a disk read hardly delays it.
+    /// How long a segment stays cached. Older mail is already delayed, so reading it from the disk costs little.
     private static let lifetime = Duration.seconds(30)
 
     private var segments = Slab<Segment>()

@@ -26,7 +26,7 @@ extension Node {
             defer { sketch = known }
             guard shared.senders.copies.recurs(known.subjectKey ^ recipient) else { continue }
             if !hasBody, let inline {
-                // Test the values: all API mail has an `events` field, which is empty unless opens or clicks are tracked.
+                // Untracked API mail also has an `events` field, but an empty one, so its presence does not show tracking.
                 let isTracked = [StoredField.events, .list].contains {
                     $0.values(in: submission.headerFields).contains { !$0.isEmpty }
                 }

@@ -45,7 +45,7 @@ extension Node {
             symptoms.append("failed \(Int((trouble.failureShare * 100).rounded())) % of its recent transactions")
         }
         if let delay = trouble.delaySeconds {
-            // An upstream that has been slow from the start is slow only compared with the others.
+            // Omit the usual time if the upstream has always been about this slow.
             let usual = trouble.usualSeconds.flatMap {
                 $0 < delay / 2 ? " (usually \(Duration.seconds($0).short))" : nil
             }

@@ -119,7 +119,7 @@ struct Dialogues {
     struct Words {
         var opening: [UInt8]
         var transaction: [UInt8]
-        /// The bytes that this adds to memory. A connection's transcripts share `opening`, so only the first counts it.
+        /// The bytes counted toward `limit`. All transcripts of a connection share one `opening`, which is counted once.
         var size: Int
     }
 

@@ -1,5 +1,10 @@
-import Simulator
+import Node
+import Primitives
+import Routing
+import SMTP
 import Testing
+
+@testable import Simulator
 
 @Suite("an upstream has an incident from the node's start")
 struct IncidentRunTests {
@@ -8,4 +13,35 @@ struct IncidentRunTests {
 
     @Test("a slow first transaction does not make long waits usual")
     func slowFirstTransaction() { #expect(IncidentRun.run(seed: 699, RefusalTests.refusals).violation == nil) }
+}
+
+@Suite("a busy upstream stops replying")
+struct HangTests {
+    // The number of earlier messages shifts the hang within the half second between two checks for stalls.
+    @Test("waiting mail moves at the first stall, and does not stall in turn", arguments: 100..<110, [8, 30])
+    func firstStall(earlier: Int, connections: Int) {
+        var configuration = Plan.configuration(upstreams: 2, seed: 1)
+        for index in 0..<2 { configuration.upstreams[index].maximumConnections = connections }
+        let simulation = Simulation(scenario: configuration)
+        var submitted: [MessageID: Instant] = [:]
+        var longest = Duration.zero
+        simulation.onDelivery = { [unowned simulation] id, _, _ in
+            if let at = submitted.removeValue(forKey: id) { longest = max(longest, simulation.clock - at) }
+        }
+        func send(_ count: Int) {
+            for number in 0..<count {
+                if let id = simulation.send(to: ["r\(number)@example.net"]) { submitted[id] = simulation.clock }
+                simulation.run(for: .milliseconds(50))
+            }
+        }
+        send(earlier)
+        var random = SeededRandom(seed: 1)
+        var hang = Incident(wordings: [Reply(451, 4, 0, 0, "unused")], &random)
+        (hang.stage, hang.symptom, hang.share, hang.flapping) = (.mail, .delay(.hours(1)), 1, nil)
+        simulation.upstreams[0].incident = hang
+        send(300)
+        simulation.run(for: .seconds(15))
+        #expect(submitted.isEmpty && simulation.violation == nil)
+        #expect(longest > .seconds(5) && longest < .seconds(7), "one stall takes 5 s")
+    }
 }

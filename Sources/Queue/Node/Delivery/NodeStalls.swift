@@ -51,9 +51,9 @@ extension Node {
             outbound.lanes[lane].outliers.expire(at: now.instant)
             let waits = stalled.filter { $0.lane == lane }.map(\.wait)
             outbound.lanes[lane].stalledFor = waits.count * 2 >= outbound.lanes[lane].open ? waits.max() : nil
-            guard outbound.lanes[lane].domains == nil, isCongested(lane, stallLimit: limits[lane], now) else {
-                continue
-            }
+            guard outbound.lanes[lane].domains == nil,
+                isCongested(lane, hasStall: !waits.isEmpty, stallLimit: limits[lane], now)
+            else { continue }
             outbound.lanes[lane].congestedUntil = now.instant + Node.congestionPeriod
             isAnyCongested = true
         }
@@ -120,16 +120,18 @@ extension Node {
 
     // MARK: Congested lanes
 
-    private mutating func isCongested(_ lane: Int, stallLimit: Duration, _ now: Now) -> Bool {
+    private mutating func isCongested(_ lane: Int, hasStall: Bool, stallLimit: Duration, _ now: Now) -> Bool {
         let isThrottled =
             !outbound.lanes[lane].paced.isEmpty && router.limits.hasPaces
             && outbound.lanes[lane].lastThrottled.map { now.instant - $0 < Node.throttlingMemory } == true
         let isWaiting = outbound.lanes[lane].hasReady() || isThrottled
         outbound.lanes[lane].waitingSince = isWaiting ? outbound.lanes[lane].waitingSince ?? now.instant : nil
-        guard let since = outbound.lanes[lane].waitingSince, now.instant - since >= Node.congestionDelay else {
-            return false
-        }
-        let silence = now.instant - max(since, router.health[lane].lastAnswer ?? since)
+        guard let since = outbound.lanes[lane].waitingSince else { return false }
+        let lastAnswer = router.health[lane].lastAnswer ?? since
+        // At a silent upstream, the connection that replaces an abandoned one would take a waiting job and stall again.
+        if hasStall, now.instant - lastAnswer >= Node.congestionDelay { return true }
+        guard now.instant - since >= Node.congestionDelay else { return false }
+        let silence = now.instant - max(since, lastAnswer)
         return isThrottled || isSlow(lane) || silence >= stallLimit || outbound.lanes[lane].stalledFor != nil
             || router.health[lane].isRamping
     }

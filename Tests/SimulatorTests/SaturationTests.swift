@@ -45,6 +45,17 @@ struct SaturationTests {
         #expect(problem.you.contains("messages/s") == (rate < 10))
     }
 
+    @Test("the advice does not hurry a warm-up")
+    func warmUp() throws {
+        let simulation = simulation(nodes: 1) {
+            $0[0].maximumConnections = 3
+            $0[0].warmup = WarmUp(
+                from: Rate(200, .messages, per: .days(1)), to: Rate(9000, .messages, per: .days(1)), over: .days(30))
+        }
+        let problem = try #require(saturation(in: simulation, nodes: 1))
+        #expect(problem.you.hasPrefix("raise maximumConnections of up1") && !problem.you.contains("warm-up"))
+    }
+
     @Test("the provider's own connection limit is named", arguments: [1, 3])
     func providerLimit(nodes: Int) throws {
         let simulation = simulation(nodes: nodes) { _ in }

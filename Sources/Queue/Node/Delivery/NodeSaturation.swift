@@ -73,8 +73,10 @@ extension Node {
         let wanted = Double(upstream.maximumConnections) * load * Node.connectionHeadroom
         // The configuration rejects a `maximumConnections` above 10,000.
         let needed = Int(min(wanted, 10_000).rounded(.up))
+        // The provider's throttling sets the pace, and a warm-up must not be hurried, so neither is a limit to raise.
         let others = router.limits.used(upstream: lane, at: now.instant)
-            .filter { $0.name != "connections" && $0.used * load > $0.limit }.map { ", and its limit of \($0.name)" }
+            .filter { $0.name != "connections" && !$0.name.hasPrefix("pace") && !$0.name.hasPrefix("warm-up") }
+            .filter { $0.used * load > $0.limit }.map { ", and its limit of \($0.name)" }
         return (
             .degraded, "its \(upstream.maximumConnections) connections carry",
             "raise maximumConnections of \(upstream.name) to \(needed)\(others.joined()), if the provider allows it"

@@ -17,7 +17,7 @@ struct IncidentRunTests {
 
 @Suite("a busy upstream stops replying")
 struct HangTests {
-    // The number of earlier messages shifts the hang within the half second between two checks for stalls.
+    // Nodes check for stalls every 500 ms. Varying `earlier` starts the hang at each 50 ms step of that interval.
     @Test("waiting mail moves at the first stall, and does not stall in turn", arguments: 100..<110, [8, 30])
     func firstStall(earlier: Int, connections: Int) {
         var configuration = Plan.configuration(upstreams: 2, seed: 1)

@@ -10,7 +10,7 @@ struct BacklogWatch: Sendable {
     private var start: (at: Instant, waiting: Int)?
     /// Arrivals divided by departures, in the last two periods.
     private var loads = (0.0, 0.0)
-    /// Since when jobs have been waiting for a connection without interruption.
+    /// When jobs began to wait for a connection. Reset whenever none is waiting.
     private var readySince: Instant?
 
     /// The lower load of the last two periods, so that a single burst does not count as a growing backlog.
@@ -38,7 +38,7 @@ extension Node {
     func saturationProblem(_ lane: Int, at now: Now) -> Problem? {
         // Limits are divided among the nodes by demand, so this node's load is about the same as the whole cluster's.
         let load = outbound.lanes[lane].backlog.load
-        // Skip a slow disk and a stalled upstream: they keep connections busy too, but more connections would not help.
+        // Report nothing if the disk is slow or the upstream has stalled, because more connections would not help.
         guard load > 1.02, diskProblem == nil, outbound.lanes[lane].stalledFor == nil, router.health[lane].isUsable,
             !router.health[lane].isRefusing, let cause = cause(ofLoad: load, lane, now)
         else { return nil }
@@ -73,7 +73,7 @@ extension Node {
         let wanted = Double(upstream.maximumConnections) * load * Node.connectionHeadroom
         // The configuration rejects a `maximumConnections` above 10,000.
         let needed = Int(min(wanted, 10_000).rounded(.up))
-        // The provider's throttling sets the pace, and a warm-up must not be hurried, so neither is a limit to raise.
+        // Don't advise raising `pace`, which Baton lowers when throttled, or `warm-up`, which protects reputation.
         let others = router.limits.used(upstream: lane, at: now.instant)
             .filter { $0.name != "connections" && !$0.name.hasPrefix("pace") && !$0.name.hasPrefix("warm-up") }
             .filter { $0.used * load > $0.limit }.map { ", and its limit of \($0.name)" }

@@ -128,7 +128,7 @@ extension Node {
         outbound.lanes[lane].waitingSince = isWaiting ? outbound.lanes[lane].waitingSince ?? now.instant : nil
         guard let since = outbound.lanes[lane].waitingSince else { return false }
         let lastAnswer = router.health[lane].lastAnswer ?? since
-        // At a silent upstream, the connection that replaces an abandoned one would take a waiting job and stall again.
+        // Move jobs before a stalled connection is replaced, or the new connection would take one and stall too.
         if hasStall, now.instant - lastAnswer >= Node.congestionDelay { return true }
         guard now.instant - since >= Node.congestionDelay else { return false }
         let silence = now.instant - max(since, lastAnswer)

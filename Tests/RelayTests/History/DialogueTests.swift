@@ -82,4 +82,20 @@ struct DialogueTests {
         let remembered = (0..<2000 as Range<UInt64>).count { !dialogues.of(MessageID(ULID(high: 1, low: $0))).isEmpty }
         #expect((400..<430).contains(remembered))
     }
+
+    @Test("short transcripts count their overhead toward the limit")
+    func overhead() throws {
+        var dialogues = Dialogues()
+        var recorder = DialogueRecorder()
+        // Their text alone would fit, but each also takes more than 100 bytes of other memory.
+        let count = UInt64(Dialogues.limit / 100)
+        for number in 0..<count {
+            recorder.begin(number)
+            say("RSET", &recorder)
+            let (id, words) = (MessageID(ULID(high: 1, low: number)), recorder.end(number))
+            dialogues.keep(try #require(words), of: id, attempt: 1, at: "ses", "", isSmooth: true)
+        }
+        #expect(dialogues.of(MessageID(ULID(high: 1, low: 0))).isEmpty)
+        #expect(dialogues.of(MessageID(ULID(high: 1, low: count - 10_000))).count == 1)
+    }
 }

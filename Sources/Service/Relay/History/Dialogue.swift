@@ -119,7 +119,7 @@ struct Dialogues {
     struct Words {
         var opening: [UInt8]
         var transaction: [UInt8]
-        /// The bytes counted toward `limit`. All transcripts of a connection share one `opening`, which is counted once.
+        /// The bytes of text. All transcripts of a connection share one `opening`, which is counted once.
         var size: Int
     }
 
@@ -129,6 +129,9 @@ struct Dialogues {
         var upstream: String
         var remote: String
         var words: Words
+
+        /// Includes the deque's slot, the array's header and the allocator's rounding, which double a short transcript's cost.
+        var size: Int { words.size + 200 }
     }
 
     private struct Memory {
@@ -151,8 +154,8 @@ struct Dialogues {
 
     private static func add(_ one: Kept, to memory: inout Memory) {
         memory.kept.append(one)
-        memory.size += one.words.size
-        while memory.size > limit, let oldest = memory.kept.popFirst() { memory.size -= oldest.words.size }
+        memory.size += one.size
+        while memory.size > limit, let oldest = memory.kept.popFirst() { memory.size -= oldest.size }
     }
 
     func of(_ message: MessageID) -> [Dialogue] {

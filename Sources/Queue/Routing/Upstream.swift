@@ -42,6 +42,7 @@ package struct Upstream: Hashable, Sendable {
     /// The relative share of the mail, 0 or more. With 0, the upstream gets mail only when no other is usable.
     package var weight = 1.0
     package var maximumConnections = 20
+    package static let connectionRange = 1...10_000
     package var maximumMessagesPerConnection = 100
     package var idleTimeout = Duration.seconds(5)
     package var pipelining = true

@@ -113,7 +113,7 @@ extension Configuration {
     private func readUpstreamLimits(_ section: ConfigurationSection, into upstream: inout Upstream) {
         upstream.weight = section.number("weight", in: 0...1_000_000) ?? upstream.weight
         upstream.maximumConnections =
-            section.integer("maximumConnections", in: 1...10_000) ?? upstream.maximumConnections
+            section.integer("maximumConnections", in: Upstream.connectionRange) ?? upstream.maximumConnections
         upstream.maximumMessagesPerConnection =
             section.integer("maximumMessagesPerConnection", in: 1...1_000_000) ?? upstream.maximumMessagesPerConnection
         upstream.idleTimeout = section.duration("idleTimeout", in: .zero...Duration.hours(1)) ?? upstream.idleTimeout

@@ -49,6 +49,16 @@ struct LimitsPaceTests {
         #expect(last >= 3600, "\(last) in 20 s")
     }
 
+    @Test("a pace is shown, but is not a limit that an operator can raise", arguments: [nil, ProviderID(number: 1)])
+    func notAdjustable(provider: ProviderID?) {
+        var limits = Limits(upstreams: [LimitsClusterTests.upstream(rates: ["200/s"])], me: "a")
+        let now = Instant(nanoseconds: 1_000_000_000_000)
+        _ = limits.reserve(upstream: 0, provider: provider ?? .other, recipients: 1, at: now)
+        limits.rateLimited(upstream: 0, provider: provider, at: now)
+        #expect(limits.used(upstream: 0, at: now).contains { $0.name.hasPrefix("pace") })
+        #expect(limits.adjustable(upstream: 0, at: now).map(\.name) == ["recipients/s"])
+    }
+
     @Test("a pair's pace leaves other providers alone, and never falls below one in five seconds")
     func pair() {
         var limits = Limits(upstreams: [LimitsClusterTests.upstream()], me: "a")

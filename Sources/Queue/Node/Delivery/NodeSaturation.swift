@@ -71,11 +71,8 @@ extension Node {
             let median = outbound.lanes[lane].times.median, median >= Node.slowTransaction
         else { return nil }
         let wanted = Double(upstream.maximumConnections) * load * Node.connectionHeadroom
-        // The configuration rejects a `maximumConnections` above 10,000.
-        let needed = Int(min(wanted, 10_000).rounded(.up))
-        // Don't advise raising `pace`, which Baton lowers when throttled, or `warm-up`, which protects reputation.
-        let others = router.limits.used(upstream: lane, at: now.instant)
-            .filter { $0.name != "connections" && !$0.name.hasPrefix("pace") && !$0.name.hasPrefix("warm-up") }
+        let needed = Int(min(wanted, Double(Upstream.connectionRange.upperBound)).rounded(.up))
+        let others = router.limits.adjustable(upstream: lane, at: now.instant)
             .filter { $0.used * load > $0.limit }.map { ", and its limit of \($0.name)" }
         return (
             .degraded, "its \(upstream.maximumConnections) connections carry",

@@ -21,16 +21,30 @@ extension Limits {
 
     /// The use of each of the upstream's limits, including its active per-provider limits, for `status`.
     package func used(upstream: Int, at now: Instant) -> [LimitUse] {
+        limiterIndices(of: upstream).map { use(of: $0, at: now) }
+    }
+
+    /// The limits on mail that an operator may raise. `Pace` follows the provider's throttling, and a warm-up protects reputation.
+    package func adjustable(upstream: Int, at now: Instant) -> [LimitUse] {
+        let warmup = scopes[scopeOf[upstream]].warmup?.limiter
+        return limiterIndices(of: upstream)
+            .filter { limiters[$0].kind != .connections && !limiters[$0].isPace && $0 != warmup }
+            .map { use(of: $0, at: now) }
+    }
+
+    private func limiterIndices(of upstream: Int) -> [Int] {
         let scope = scopes[scopeOf[upstream]]
         var indices = [scope.connections] + scope.limiterIndices
         for pair in pairs[upstream * Limits.maximumProviders..<(upstream + 1) * Limits.maximumProviders] {
             for index in pair.limiterIndices where !indices.contains(index) { indices.append(index) }
         }
-        return indices.map { index in
-            let limiter = limiters[index]
-            return LimitUse(
-                name: limiter.title, limit: limiter.limit, used: clusterUse(of: index, at: now) * limiter.seconds)
-        }
+        return indices
+    }
+
+    private func use(of index: Int, at now: Instant) -> LimitUse {
+        let limiter = limiters[index]
+        return LimitUse(
+            name: limiter.title, limit: limiter.limit, used: clusterUse(of: index, at: now) * limiter.seconds)
     }
 
     /// The cluster's use as last reported: per second for a rate, today's count for a daily limit, otherwise the number

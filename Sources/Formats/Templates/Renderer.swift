@@ -26,9 +26,7 @@ struct Renderer {
         throws(TemplateError) -> String
     {
         (output, escapes) = ([], dialect.escapes(in: part))
-        var variables = ["root": data]
-        variables["content"] = content.map { .text($0) }
-        try run(program, in: Scope(frames: [variables]), entering: data)
+        try run(program, in: Scope(frames: [.template(root: data, content: content)]), entering: data)
         return String(decoding: output, as: UTF8.self)
     }
 
@@ -152,20 +150,18 @@ struct Renderer {
     private mutating func iterate(_ collection: TemplateValue, _ body: Program, in outer: Scope) throws(TemplateError)
         -> Bool
     {
-        let entries: [(key: TemplateValue, value: TemplateValue)] =
+        let entries: [(key: TemplateValue?, value: TemplateValue)] =
             if case .list(let items) = collection {
-                items.enumerated().map { (TemplateValue($0), $1) }
+                items.map { (nil, $0) }
             } else {
                 try members(of: collection).map { (.text($0.name), $0.value) }
             }
         var scope = outer
-        scope.frames.append([:])
         for (index, (key, value)) in entries.enumerated() {
-            scope.frames[outer.frames.count] = [
-                "key": key, "index": TemplateValue(index), "first": .boolean(index == 0),
-                "last": .boolean(index == entries.count - 1),
-            ]
-            try run(body, in: scope, entering: value, arguments: [value, key])
+            scope.frames.append(.iteration(index: index, key: key, isLast: index == entries.count - 1))
+            let arguments = body.parameters.isEmpty ? [] : [value, key ?? TemplateValue(index)]
+            try run(body, in: scope, entering: value, arguments: arguments)
+            scope.frames.removeLast()
         }
         return !entries.isEmpty
     }

@@ -8,12 +8,31 @@ struct Scope {
         init(_ program: Program, _ scope: Scope) { (self.program, self.scope) = (program, scope) }
     }
 
+    /// The `@` variables of the template or of a loop. Not a dictionary, which every iteration would have to allocate and hash.
+    enum Frame {
+        case template(root: TemplateValue, content: String?)
+        /// `key` is nil in a list, where `@key` is the index.
+        case iteration(index: Int, key: TemplateValue?, isLast: Bool)
+
+        subscript(name: String) -> TemplateValue? {
+            switch (self, name) {
+            case (.template(let root, _), "root"): root
+            case (.template(_, let content), "content"): content.map { .text($0) }
+            case (.iteration(let index, let key, _), "key"): key ?? TemplateValue(index)
+            case (.iteration(let index, _, _), "index"): TemplateValue(index)
+            case (.iteration(let index, _, _), "first"): .boolean(index == 0)
+            case (.iteration(_, _, let isLast), "last"): .boolean(isLast)
+            default: nil
+            }
+        }
+    }
+
     static let partialBlockName = "@partial-block"
 
     /// The stack of contexts: `this` is the last one, and `../` the one before it.
     var contexts: [TemplateValue] = []
-    /// The `@` variables, such as `@root` and `@index`: one frame for the template, then one for each enclosing loop.
-    var frames: [[String: TemplateValue]] = []
+    /// One frame for the template, then one for each enclosing loop.
+    var frames: [Frame] = []
     var parameters: [String: TemplateValue] = [:]
     var partials: [String: Closure] = [:]
     /// What `{{> @partial-block}}` renders.

@@ -159,6 +159,7 @@ struct Renderer {
         var scope = outer
         for (index, (key, value)) in entries.enumerated() {
             scope.frames.append(.iteration(index: index, key: key, isLast: index == entries.count - 1))
+            // Allocate the arguments only for a loop that names them, as in `as |item index|`.
             let arguments = body.parameters.isEmpty ? [] : [value, key ?? TemplateValue(index)]
             try run(body, in: scope, entering: value, arguments: arguments)
             scope.frames.removeLast()

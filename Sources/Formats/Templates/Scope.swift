@@ -8,7 +8,7 @@ struct Scope {
         init(_ program: Program, _ scope: Scope) { (self.program, self.scope) = (program, scope) }
     }
 
-    /// The `@` variables of the template or of a loop. Not a dictionary, which every iteration would have to allocate and hash.
+    /// Variables such as `@root` and `@index`. An enum, because building a dictionary for each loop iteration is slow.
     enum Frame {
         case template(root: TemplateValue, content: String?)
         /// `key` is nil in a list, where `@key` is the index.
@@ -31,7 +31,7 @@ struct Scope {
 
     /// The stack of contexts: `this` is the last one, and `../` the one before it.
     var contexts: [TemplateValue] = []
-    /// One frame for the template, then one for each enclosing loop.
+    /// The `@` variables in scope: first those of the template, then those of each enclosing loop.
     var frames: [Frame] = []
     var parameters: [String: TemplateValue] = [:]
     var partials: [String: Closure] = [:]

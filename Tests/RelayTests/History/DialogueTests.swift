@@ -87,7 +87,7 @@ struct DialogueTests {
     func overhead() throws {
         var dialogues = Dialogues()
         var recorder = DialogueRecorder()
-        // Their text alone would fit, but each also takes more than 100 bytes of other memory.
+        // The text of this many transcripts fits within the limit, but not with over 100 bytes of overhead for each.
         let count = UInt64(Dialogues.limit / 100)
         for number in 0..<count {
             recorder.begin(number)

@@ -24,7 +24,8 @@ extension Limits {
         limiterIndices(of: upstream).map { use(of: $0, at: now) }
     }
 
-    /// The limits on mail that an operator may raise. `Pace` follows the provider's throttling, and a warm-up protects reputation.
+    /// The limits, other than on connections, that `status` may advise raising. This excludes the pace, which Baton sets when
+    /// a provider throttles it, and the warm-up limit, which protects the sender's reputation.
     package func adjustable(upstream: Int, at now: Instant) -> [LimitUse] {
         let warmup = scopes[scopeOf[upstream]].warmup?.limiter
         return limiterIndices(of: upstream)

@@ -119,7 +119,7 @@ struct Dialogues {
     struct Words {
         var opening: [UInt8]
         var transaction: [UInt8]
-        /// The bytes of text. All transcripts of a connection share one `opening`, which is counted once.
+        /// The length of the text in bytes. All transcripts of a connection share one `opening`, which is counted once.
         var size: Int
     }
 
@@ -130,7 +130,7 @@ struct Dialogues {
         var remote: String
         var words: Words
 
-        /// Includes the deque's slot, the array's header and the allocator's rounding, which double a short transcript's cost.
+        /// The bytes counted toward `limit`: the text, plus an estimate for this struct and the overhead of its allocations.
         var size: Int { words.size + 200 }
     }
 

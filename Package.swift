@@ -109,11 +109,12 @@ let queue = layer(
     part(
         "Routing", "Primitives SMTP CReplyTables",
         exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"]),
-    part("Node", "Primitives Crashes SMTP Journal Cluster Routing CCrypto"))
+    part("Node", "Primitives Crashes SMTP Journal Cluster Routing CCrypto"),
+    part("ClusterStatus", "Primitives Cluster Node"))
 
 let simulation = layer(
     "Simulation",
-    part("Simulator", "Primitives Crashes SMTP Journal Cluster Routing Node"),
+    part("Simulator", "Primitives Crashes SMTP Journal Cluster Routing Node ClusterStatus"),
     program("simulate", "Simulator Cluster Primitives CJemalloc"))
 
 let service = layer(
@@ -167,7 +168,10 @@ let service = layer(
         "History",
         part(
             "History",
-            "Primitives Platform EventLoop HTTP SQLiteDatabase Store SMTP MailHistory EventStore Logging Relay NodeServices"
+            """
+            Primitives Platform EventLoop HTTP SQLiteDatabase Store SMTP MailHistory EventStore Logging Node Relay
+            NodeServices
+            """
         )),
     part(
         "Campaigns",
@@ -196,7 +200,6 @@ let service = layer(
         Primitives Platform EventLoop HTTP SQLiteDatabase SMTP Journal Cluster Routing Node MailHistory Logging
         Submission Relay NodeServices QueueControl History
         """),
-    part("ClusterStatus", "Primitives Cluster Node EventStore SendingAPI Relay NodeServices History"),
     part(
         "Alerts",
         """
@@ -211,7 +214,7 @@ let service = layer(
         """
         CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Cluster Routing Node MailHistory
         Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
-        ClusterStatus Alerts AdminTypes MailAPI
+        ClusterStatus Alerts AdminTypes MailAPI EventStore
         """, exclude: ["Dashboard/Web"]))
 
 let programs = layer(

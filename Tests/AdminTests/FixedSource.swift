@@ -61,7 +61,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         var facts = NodeFacts(name: name, cluster: "mail", upFor: .hours(219))
         facts.syncTime.record(.milliseconds(2))
         facts.refusals[.init(code: 550, reason: "relaying \"denied\"")] = 3
-        facts.disk = FixedSource.replica(name).disk.description
+        facts.disk = FixedSource.replica(name).disk
         state = Mutex(State(facts: facts, messages: messages))
     }
 

@@ -1,5 +1,5 @@
 package import ClusterStatus
-package import Relay
+package import Node
 
 /// The body of commands on nodes and upstreams.
 package struct CommandBody: Codable, Hashable, Sendable {

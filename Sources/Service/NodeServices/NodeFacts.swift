@@ -1,4 +1,5 @@
 internal import EventLoop
+package import Node
 package import Primitives
 package import Relay
 package import SMTPServer
@@ -25,7 +26,7 @@ package struct NodeFacts: Sendable {
     package var upFor: Duration
     /// The number of copies of a new journal.
     package var replicas = 1
-    package var disk = ""
+    package var disk = DiskID(ULID(high: 0, low: 0))
     package var zone = ""
     /// The address at which peers reach this node; empty without a cluster.
     package var address = ""
@@ -55,7 +56,7 @@ extension NodeFacts {
             upFor: Clock.instant() - relay.began.instant)
         let present = relay.presentConfiguration
         replicas = present.cluster.replicas
-        disk = relay.directory.replica.disk.description
+        disk = relay.directory.replica.disk
         zone = present.node.zone ?? ""
         address = await relay.advertised() ?? ""
         let peers = await relay.peers()

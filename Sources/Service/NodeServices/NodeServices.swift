@@ -99,3 +99,7 @@ package protocol PeerTransport: Sendable {
     /// Sets the handler for other nodes' requests.
     func answerPeers(with answer: @escaping @Sendable ([UInt8]) async -> [UInt8]) async
 }
+
+extension NodeServices {
+    package func otherNodes() async -> [Membership.Member] { await state.membership().others }
+}

@@ -2,6 +2,7 @@ internal import Cluster
 internal import EventLoop
 internal import FoundationEssentials
 package import HTTP
+package import Node
 package import Primitives
 
 /// Encodes requests and responses of the admin API for the `Ask` and `Answer` messages between nodes: a line of JSON,

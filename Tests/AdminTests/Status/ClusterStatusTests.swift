@@ -246,7 +246,7 @@ struct ClusterStatusTests {
             }
         }
         cluster["c"].state.withLock {
-            $0.facts.disk = fresh.disk.description
+            $0.facts.disk = fresh.disk
             $0.status.journals = []
         }
         let status = try await status(cluster)

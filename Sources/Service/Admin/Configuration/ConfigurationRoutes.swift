@@ -2,6 +2,7 @@ internal import AdminTypes
 internal import Configuration
 internal import FoundationEssentials
 internal import HTTP
+internal import Node
 internal import NodeServices
 internal import Primitives
 internal import Relay

@@ -1,4 +1,5 @@
 internal import MailHistory
+internal import Node
 internal import NodeServices
 internal import Primitives
 internal import Relay

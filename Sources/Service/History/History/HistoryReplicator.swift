@@ -1,24 +1,12 @@
 internal import EventLoop
 internal import Logging
 internal import MailHistory
+package import Node
 package import NodeServices
 internal import Platform
 internal import Primitives
 package import Relay
 internal import Synchronization
-
-/// A node's progress in copying the history that it should hold.
-package struct HistoryProgress: Codable, Hashable, Sendable {
-    package enum State: String, Codable, Sendable { case comparing, copying, complete }
-
-    package var state = State.comparing
-    /// The number of days that still have segments to copy.
-    package var daysLeft = 0
-    /// The rows (one per recipient) copied since the history was last complete.
-    package var copiedRows = 0
-    /// Why the last attempt failed.
-    package var error: String?
-}
 
 /// Keeps `cluster.replicas` copies of the history (`architecture.md`, 'History').
 ///

@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import HTTP
 internal import MailHistory
+internal import Node
 internal import NodeServices
 internal import Platform
 internal import Primitives

@@ -1,6 +1,5 @@
 package import Node
-package import NodeServices
-internal import Primitives
+package import Primitives
 
 /// `GET /api/v1/status`. The keys are stable, because scripts and dashboards depend on them.
 package struct StatusAnswer: Codable, Hashable, Sendable {
@@ -70,25 +69,25 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
 
 /// One node's report on itself and its peers. `StatusMerge` combines these.
 extension StatusAnswer {
-    package init(_ status: NodeStatus, _ facts: NodeFacts) {
-        let membership = Membership(status, me: facts.name)
+    package init(_ status: NodeStatus, of me: ReplicaID, cluster: String, replicas: Int, upFor: Duration) {
+        let membership = Membership(status, me: me.node)
         verdict = Verdict(status.state)
         summary = ""
         warnings = 0
         ready = status.isReady
         time = status.time.rfc3339
-        from = facts.name
-        cluster = facts.cluster
+        from = me.node
+        self.cluster = cluster
         silent = []
-        nodes = [NodeAnswer(status, facts)]
+        nodes = [NodeAnswer(status, of: me, upFor: upFor)]
         copies = CopiesAnswer(
-            wanted: max(1, facts.replicas), fewest: 0, mayFail: 0, nodes: 1, liveNodes: 1, needed: 1, majority: true,
+            wanted: max(1, replicas), fewest: 0, mayFail: 0, nodes: 1, liveNodes: 1, needed: 1, majority: true,
             lackingJournals: 0)
         queue = status.queue
         recent5m = status.recent
-        takeovers = status.takeovers.map { TakeoverAnswer($0, to: facts.name) }
+        takeovers = status.takeovers.map { TakeoverAnswer($0, to: me.node) }
         upstreams = status.upstreams
-        journals = status.journals.map { JournalAnswer($0, facts, membership) }
+        journals = status.journals.map { JournalAnswer($0, at: me, membership) }
         peers = membership.others.map(PeerAnswer.init)
         drainedNodes = status.drainedNodes.sorted()
         disabledUpstreams = status.disabledUpstreams.sorted()
@@ -96,8 +95,7 @@ extension StatusAnswer {
         suppressions = status.suppressions
         bans = status.bans
         version = VersionAnswer(status.versions)
-        problems = status.problems.map { ProblemAnswer($0, nodes: [facts.name]) }
-        problems += ProblemAnswer.refusals(facts) + ProblemAnswer.packetLoss(facts)
+        problems = status.problems.map { ProblemAnswer($0, nodes: [me.node]) }
     }
 }
 

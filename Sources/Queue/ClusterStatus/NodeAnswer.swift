@@ -1,8 +1,5 @@
-package import History
-internal import Node
-internal import NodeServices
+package import Node
 internal import Primitives
-package import Relay
 
 extension StatusAnswer {
     /// A node's status. If the node did not respond, it has only what other nodes know about it.
@@ -65,34 +62,26 @@ extension StatusAnswer {
 }
 
 extension StatusAnswer.NodeAnswer {
-    init(_ status: NodeStatus, _ facts: NodeFacts) {
-        name = facts.name
+    init(_ status: NodeStatus, of me: ReplicaID, upFor: Duration) {
+        name = me.node
         state = status.state.rawValue
         alive = true
         version = BatonVersion.current
-        upSeconds = facts.upFor.inSeconds
+        upSeconds = upFor.inSeconds
         acceptedPerSecond = status.acceptedPerSecond
         sentPerSecond = status.sentPerSecond
         journals = status.journals.count { $0.role == .owner || $0.role == .takingOver }
         storeCurrent = status.isStoreCurrent
-        syncP99Seconds = facts.syncTime.count > 0 ? facts.syncTime.quantile(0.99).inSeconds : nil
         diskFreeBytes = status.diskFree.bytes
         diskTotalBytes = status.diskTotal.bytes
-        clientConnections = facts.clientConnections
-        drain = facts.drain
-        clockCorrectionSeconds = facts.clockCorrection?.inSeconds
-        timeAgreed = facts.isTimeAgreed
         seenBy = []
         provedDead = false
-        address = facts.address
-        zone = facts.zone
-        disk = facts.disk
+        address = ""
+        zone = ""
+        disk = me.disk.description
         protocols = status.versions.announced
         // `StatusMerge` fills this in from the node's gossip.
         configuration = ""
-        certificateExpiry = facts.certificates.compactMap(\.certificate.expiry).min()?.rfc3339
-        let urgencies = facts.certificates.map { $0.certificate.urgency(at: status.time) }
-        certificateUrgency = [.critical, .warning, .ok].first(where: urgencies.contains)?.rawValue
     }
 
     /// Describes a node that has not responded, from what a peer knows about it.

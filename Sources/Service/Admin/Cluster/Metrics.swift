@@ -1,16 +1,17 @@
-package import EventStore
-package import Node
-package import NodeServices
+internal import ClusterStatus
+internal import EventStore
+internal import Node
+internal import NodeServices
 internal import Primitives
-package import SendingAPI
+internal import SendingAPI
 
 /// Renders metrics in the Prometheus text format (0.0.4). They cover only this node, so that `sum()` over all nodes is
 /// correct. Recipients, domains and ids are never used as labels. The metric names are stable.
-package struct Metrics {
+struct Metrics {
     private var text = ""
 
     /// `view` is the cluster as this node sees it; `clocks` has the seconds by which each peer's clock is ahead.
-    package static func render(
+    static func render(
         _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, clocks: [String: Double],
         requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil
     ) -> String {

@@ -1,5 +1,4 @@
 package import Node
-internal import NodeServices
 
 package struct ProblemAnswer: Codable, Hashable, Sendable {
     /// The remedy in `you` as an API request, to be posted to `/api/v1/` followed by `path`.
@@ -53,31 +52,5 @@ extension ProblemAnswer {
         // Replace the number at the start of `effect` with the sum of both counts. A missing count is treated as 0.
         effect = "\(count + (messages ?? 0))" + other.effect.dropFirst("\(count)".count)
         messages = count + (messages ?? 0)
-    }
-
-    /// One problem for each link on which at least 5 % of the packets are retransmitted. Both ends use the same subject.
-    static func packetLoss(_ facts: NodeFacts) -> [ProblemAnswer] {
-        facts.packetLoss.filter { $0.value >= 0.05 }.sorted { $0.key < $1.key }.map { peer, share in
-            let problem = Problem(
-                .packetLoss, severity: .warning, subject: [facts.name, peer].sorted().joined(separator: " and "),
-                summary: "\(facts.name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
-                effect: "replication between them is slow, so clients may wait longer",
-                baton: "acknowledges mail as soon as any majority has stored it",
-                you: "check the network between \(facts.name) and \(peer): ping, mtr, ip -s link")
-            return ProblemAnswer(problem, nodes: [facts.name])
-        }
-    }
-
-    /// One problem for each reason, however many peers are refused for it.
-    static func refusals(_ facts: NodeFacts) -> [ProblemAnswer] {
-        var reasons: [String] = []
-        for peer in facts.refusedPeers where !reasons.contains(peer.reason) { reasons.append(peer.reason) }
-        return reasons.map { reason in
-            let peers = facts.refusedPeers.filter { $0.reason == reason }
-            let more = peers.count > 1 ? " and \(peers.count - 1) more" : ""
-            var first = peers[0]
-            first.address += more
-            return ProblemAnswer(.refused(first), nodes: [facts.name])
-        }
     }
 }

@@ -1,12 +1,12 @@
-package import Node
-package import Primitives
-package import Relay
+internal import Node
+internal import Primitives
+internal import Relay
 
 extension HistoryCondition {
     /// How long the warning stays after trimming. Trimming usually ends the disk shortage, which would otherwise go unnoticed.
     private static let trimmingShownFor = Duration.hours(1)
 
-    package func problems(at now: WallTime) -> [Problem] {
+    func problems(at now: WallTime) -> [Problem] {
         var problems: [Problem] = []
         if let trimmed, now - trimmed.at < HistoryCondition.trimmingShownFor {
             problems.append(

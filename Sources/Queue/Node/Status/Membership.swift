@@ -1,5 +1,3 @@
-package import Node
-
 /// The nodes that this node knows, by name. Each is represented by its current disk; copies on former disks count as lost.
 package struct Membership: Sendable {
     package struct Member: Sendable {
@@ -33,8 +31,4 @@ package struct Membership: Sendable {
         let far = Duration.seconds(Int64(Int32.max))
         return (a.silentFor ?? far) < (b.silentFor ?? far)
     }
-}
-
-extension NodeServices {
-    package func otherNodes() async -> [Membership.Member] { await state.membership().others }
 }

@@ -1,5 +1,4 @@
 internal import Node
-internal import NodeServices
 internal import Primitives
 
 extension StatusAnswer {
@@ -35,9 +34,9 @@ extension StatusAnswer {
 }
 
 extension StatusAnswer.JournalAnswer {
-    init(_ journal: NodeStatus.JournalStatus, _ facts: NodeFacts, _ membership: Membership) {
-        var disks = [facts.name: facts.disk]
-        var live: Set<String> = [facts.name]
+    init(_ journal: NodeStatus.JournalStatus, at me: ReplicaID, _ membership: Membership) {
+        var disks = [me.node: me.disk.description]
+        var live: Set<String> = [me.node]
         for member in membership.others {
             disks[member.name] = member.status.replica.disk.description
             if member.status.isAlive { live.insert(member.name) }
@@ -47,14 +46,14 @@ extension StatusAnswer.JournalAnswer {
         switch journal.role {
         case .owner:
             state = journal.isSealed ? "sealed" : "open"
-            owner = facts.name
+            owner = me.node
         case .takingOver:
             state = journal.role.rawValue
-            owner = facts.name
+            owner = me.node
         case .claiming, .replica, .blind:
             state = journal.role.rawValue
             // Report the node that this replica has promised to follow as the owner, as long as that node is alive.
-            owner = journal.owner.flatMap { live.contains($0.node) && $0.node != facts.name ? $0.node : nil }
+            owner = journal.owner.flatMap { live.contains($0.node) && $0.node != me.node ? $0.node : nil }
         }
         leaseSeconds = journal.leaseLeft.map { max(0, $0.inSeconds) }
         bytes = journal.bytes.bytes
@@ -66,7 +65,7 @@ extension StatusAnswer.JournalAnswer {
             return Copy(
                 node: copy.replica.node, disk: disk, acknowledged: copy.acknowledged,
                 lagBytes: copy.acknowledged.map { journal.bytes.bytes - min(journal.bytes.bytes, $0) },
-                alive: copy.isAlive || (copy.replica.node == facts.name && disk == facts.disk),
+                alive: copy.isAlive || (copy.replica.node == me.node && disk == me.disk.description),
                 lost: membership.forgotten.contains(copy.replica.node)
                     || disks[copy.replica.node].map { $0 != disk && !$0.isEmpty } ?? false)
         }

@@ -1,5 +1,4 @@
 internal import Node
-internal import NodeServices
 internal import Primitives
 
 /// Derives the problems of the cluster as a whole from its merged status. Each node reports its own problems
@@ -321,22 +320,5 @@ package struct ClusterProblems {
     private func list(_ names: [String], _ last: String) -> String {
         guard names.count > 1 else { return names.first ?? "the others" }
         return names.dropLast().joined(separator: ", ") + " \(last) " + names[names.count - 1]
-    }
-}
-
-extension Problem {
-    /// The problem to report when a peer connects to the cluster port and is rejected.
-    static func refused(_ peer: NodeFacts.RefusedPeer) -> Problem {
-        if peer.isNameTaken {
-            return Problem(
-                .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
-                effect: "one of the two nodes with this name is excluded from the cluster",
-                baton: "uses the one that connected first",
-                you: "give the other node a unique node.name; after a replacement, wait a few minutes instead")
-        }
-        return Problem(
-            .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
-            effect: "this node cannot communicate with that peer", baton: "retries every second",
-            you: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
     }
 }

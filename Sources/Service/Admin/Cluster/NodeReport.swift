@@ -1,0 +1,75 @@
+internal import ClusterStatus
+internal import Node
+internal import NodeServices
+internal import Primitives
+
+extension StatusAnswer {
+    /// A node's report on itself, with what only its process knows.
+    init(_ status: NodeStatus, _ facts: NodeFacts) {
+        self.init(
+            status, of: ReplicaID(node: facts.name, disk: facts.disk), cluster: facts.cluster,
+            replicas: facts.replicas, upFor: facts.upFor)
+        nodes[0].add(facts, at: status.time)
+        problems += ProblemAnswer.refusals(facts) + ProblemAnswer.packetLoss(facts)
+    }
+}
+
+extension StatusAnswer.NodeAnswer {
+    fileprivate mutating func add(_ facts: NodeFacts, at time: WallTime) {
+        syncP99Seconds = facts.syncTime.count > 0 ? facts.syncTime.quantile(0.99).inSeconds : nil
+        clientConnections = facts.clientConnections
+        drain = facts.drain
+        clockCorrectionSeconds = facts.clockCorrection?.inSeconds
+        timeAgreed = facts.isTimeAgreed
+        address = facts.address
+        zone = facts.zone
+        certificateExpiry = facts.certificates.compactMap(\.certificate.expiry).min()?.rfc3339
+        let urgencies = facts.certificates.map { $0.certificate.urgency(at: time) }
+        certificateUrgency = [.critical, .warning, .ok].first(where: urgencies.contains)?.rawValue
+    }
+}
+
+extension ProblemAnswer {
+    /// One problem for each link on which at least 5 % of the packets are retransmitted. Both ends use the same subject.
+    fileprivate static func packetLoss(_ facts: NodeFacts) -> [ProblemAnswer] {
+        facts.packetLoss.filter { $0.value >= 0.05 }.sorted { $0.key < $1.key }.map { peer, share in
+            let problem = Problem(
+                .packetLoss, severity: .warning, subject: [facts.name, peer].sorted().joined(separator: " and "),
+                summary: "\(facts.name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
+                effect: "replication between them is slow, so clients may wait longer",
+                baton: "acknowledges mail as soon as any majority has stored it",
+                you: "check the network between \(facts.name) and \(peer): ping, mtr, ip -s link")
+            return ProblemAnswer(problem, nodes: [facts.name])
+        }
+    }
+
+    /// One problem for each reason, however many peers are refused for it.
+    fileprivate static func refusals(_ facts: NodeFacts) -> [ProblemAnswer] {
+        var reasons: [String] = []
+        for peer in facts.refusedPeers where !reasons.contains(peer.reason) { reasons.append(peer.reason) }
+        return reasons.map { reason in
+            let peers = facts.refusedPeers.filter { $0.reason == reason }
+            let more = peers.count > 1 ? " and \(peers.count - 1) more" : ""
+            var first = peers[0]
+            first.address += more
+            return ProblemAnswer(.refused(first), nodes: [facts.name])
+        }
+    }
+}
+
+extension Problem {
+    /// The problem to report when a peer connects to the cluster port and is rejected.
+    fileprivate static func refused(_ peer: NodeFacts.RefusedPeer) -> Problem {
+        if peer.isNameTaken {
+            return Problem(
+                .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
+                effect: "one of the two nodes with this name is excluded from the cluster",
+                baton: "uses the one that connected first",
+                you: "give the other node a unique node.name; after a replacement, wait a few minutes instead")
+        }
+        return Problem(
+            .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
+            effect: "this node cannot communicate with that peer", baton: "retries every second",
+            you: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
+    }
+}

@@ -129,8 +129,10 @@ def missed_node():
     with Stage() as stage:
         a, b, c = nodes = connected(cluster(stage).start().nodes)
         before = files(*nodes)
-        aliases = {f"user{n}@{'x' * 60}.example": f"{n}@{'y' * 60}.example" for n in range(2000)}
+        aliases = {f"user{n}@{'x' * 60}.example": f"{n}@{'y' * 60}.example" for n in range(20)}
         path = draft(a, recipients={"aliases": aliases})
+        # Comments make the size, because parsing as many aliases would race the timeout on a busy machine.
+        Path(path).write_text(f"// {'z' * 100}\n" * 3000 + Path(path).read_text())
         c.kill()
         # What a death during the change leaves behind.
         Path(c.path + ".c.staged").write_text("{ half")

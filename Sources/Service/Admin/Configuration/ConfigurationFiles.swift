@@ -80,7 +80,7 @@ package actor ConfigurationFiles {
     /// How long another node may take for a step. Reading a large table of aliases takes seconds.
     var stepTimeout: Duration {
         let snapshots = [running, Self.snapshot(at: path), undo?.former ?? .init()] + offered.values
-        let bytes = snapshots.map { $0.files.values.reduce(0) { $0 + $1.count } }.max() ?? 0
+        let bytes = snapshots.map { $0.files.values.reduce($0.text.count) { $0 + $1.count } }.max() ?? 0
         return .seconds(12 + 4 * (bytes >> 20))
     }
 

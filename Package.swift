@@ -209,12 +209,13 @@ let service = layer(
     part(
         "AdminTypes", "Primitives SMTP Routing Node MailHistory Configuration Relay Backup ClusterStatus",
         settings: unoptimised),
+    part("SenderDomains", "Primitives EventLoop DNS SMTP Relay AdminTypes", settings: unoptimised),
     part(
         "Admin",
         """
         CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Cluster Routing Node MailHistory
         Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
-        ClusterStatus Alerts AdminTypes MailAPI EventStore
+        ClusterStatus Alerts AdminTypes MailAPI EventStore DNS SenderDomains
         """, exclude: ["Dashboard/Web"]))
 
 let programs = layer(
@@ -231,7 +232,7 @@ let programs = layer(
         Primitives SMTP Journal Cluster Node Routing Authentication Platform EventLoop DNS HTTP Configuration Logging
         Relay CEmbeddedFiles MailHistory SQLiteDatabase EventStore Submission Templates PostfixImport MailAPI
         MailEvents Contacts CommandSupport ListFiles LoadGenerator Sendmail CLinux NodeServices QueueControl History
-        Campaigns Events Accounts Backup ClusterStatus Alerts AdminTypes
+        Campaigns Events Accounts Backup ClusterStatus Alerts AdminTypes SenderDomains
         """, settings: unoptimised),
     program(
         "baton",
@@ -260,8 +261,8 @@ let testTargets: [Target] = [
     tests(
         "RoutingTests", "Routing SMTP Primitives",
         exclude: ["replies", "more-replies", "fresh-replies", "written-replies"].map { "Replies/\($0).tsv" }),
-    tests("NodeTests", "Crashes Node Routing Cluster Journal SMTP Primitives"),
-    tests("SimulatorTests", "Simulator Node Primitives"),
+    tests("NodeTests", "Crashes Node ClusterStatus Routing Cluster Journal SMTP Primitives"),
+    tests("SimulatorTests", "Simulator Node ClusterStatus Primitives"),
     tests("AuthenticationTests", "Authentication Primitives"),
     tests("MailAPITests", "MailAPI Primitives", exclude: ["Samples"]),
     tests("PostfixImportTests", "PostfixImport Routing Primitives"),
@@ -285,7 +286,7 @@ let testTargets: [Target] = [
         "BatonTests",
         """
         baton Commands CommandSupport ListFiles LoadGenerator Sendmail DNS EventLoop HTTP Relay SMTP Primitives
-        QueueControl Backup ClusterStatus AdminTypes Admin
+        QueueControl Backup ClusterStatus AdminTypes Admin SenderDomains
         """),
 ]
 

@@ -66,8 +66,9 @@ def alertmanager():
         # A new channel starts in the second round, by which time node c has learned what b has sent.
         until(lambda: any(post.path == "/beat" for post in endpoint.posts), "a heartbeat")
         b.kill()
-        names.add("no-majority")
+        names |= {"no-majority", "delivery-stalled"}
         until(lambda: names <= set(manager.remedies()), "the last node reports", 60)
+        equal(notices(endpoint, "node-down"), ["a firing"], "notices of what is now part of no-majority")
 
         replies.clear()
         a.launch()
@@ -77,8 +78,8 @@ def alertmanager():
         release = ("reputation", "release", "--client", "127.0.0.1", "--yes")
         until(lambda: command(c, *release) and "sender-held" not in c.problems(), "the release")
         until(lambda: not names & set(manager.remedies()), "all are resolved", 90)
-        until(lambda: len(notices(endpoint, "node-down")) >= 4, "the webhook is told too")
-        equal(sorted(notices(endpoint, "node-down")), ["a firing", "a resolved", "b firing", "b resolved"], "notices")
+        until(lambda: "a resolved" in notices(endpoint, "node-down"), "the webhook is told too")
+        equal([one for one in notices(endpoint, "node-down") if one[0] == "a"], ["a firing", "a resolved"], "notices")
 
 
 @declare("basic")

@@ -15,6 +15,9 @@ from stage import send
 from support import BATON, Stage, Upstream, check, command, equal, free_port, main, until
 from tiers import declare
 
+# For upstreams that take every session or MAIL command for a message.
+ONLY_MAIL = {"checkInterval": "off"}
+
 
 class Counting(Upstream):
     """Records the number of open sessions and the time at each MAIL. A transaction takes at least `delay` seconds."""
@@ -47,7 +50,7 @@ class Counting(Upstream):
 
 def limited_cluster(stage, upstream, replicas=3, **limits):
     # Nodes exchange their shares of a limit eight times per lease.
-    cluster = stage.cluster([upstream.port], lease="2s")
+    cluster = stage.cluster([upstream.port], lease="2s", delivery=ONLY_MAIL)
     for node in cluster.nodes:
         node.configuration["cluster"]["replicas"] = replicas
     configure(cluster, maximumMessagesPerConnection=10_000, **limits)
@@ -198,7 +201,7 @@ def provider_connections():
                 return "421 4.7.0 Too many concurrent connections"
 
         upstream = Upstream(stage, greet)
-        cluster = stage.cluster([upstream.port]).start()
+        cluster = stage.cluster([upstream.port], delivery=ONLY_MAIL).start()
         stage.spawn([BATON, "send", "--server", f"127.0.0.1:{cluster.ports[0]}", "--rate", "1/s", "--count", "90"],
                     f"{stage.directory}/send.log")
         until(lambda: upstream.mail, "the first node has the connection")

@@ -317,7 +317,9 @@ class Node:
         return json.loads(body) if code == 200 else None
 
     def problems(self):
-        return {problem["name"]: problem for problem in (self.status() or {"problems": []})["problems"]}
+        """By name, including those that are folded into their causes."""
+        listed = (self.status() or {"problems": []})["problems"]
+        return {one["name"]: one for problem in listed for one in [*problem.get("includes", []), problem]}
 
     def queued(self):
         return (self.status() or {"queue": {"messages": -1}})["queue"]["messages"]

@@ -170,7 +170,7 @@ struct DiskStallTests {
         simulation.run(for: .seconds(50))
         #expect(problems(simulation, 0) == ["upstream-failing"])
         simulation.run(for: .seconds(20))
-        #expect(problems(simulation, 0) == ["upstream-failing", "delivery-stalled"])
+        #expect(simulation.clusterStatus()?.problems.first?.includes?.map(\.name) == ["delivery-late"])
         simulation.run(for: .seconds(30))
         #expect(problems(simulation, 0).isEmpty)
     }

@@ -72,7 +72,8 @@ struct OutageTests {
             simulation.run(for: .minutes(1))
         }
         let status = try #require(simulation.status())
-        #expect(status.problems.map(\.name).sorted() == ["delivery-stalled", "upstream-login-failed"])
+        #expect(status.problems.map(\.name) == ["upstream-login-failed"])
+        #expect(simulation.clusterStatus()?.outcome?.delivery == .stopped)
         #expect(status.queue.messages == 50 && status.queue.waitingForUpstream == 50)
         #expect(simulation.totals.bounces == 0)
         simulation.settle()

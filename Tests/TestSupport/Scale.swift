@@ -17,6 +17,6 @@ extension Trait where Self == ConditionTrait {
     package static var fullOnly: Self { fullOnly(unless: false) }
 
     package static func fullOnly(unless isRequested: Bool) -> Self {
-        .enabled(if: isFullRun || isRequested, "runs in ops/test --full")
+        .enabled(if: isFullRun || isRequested, "runs in ops/test --full or --all")
     }
 }

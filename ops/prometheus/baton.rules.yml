@@ -17,6 +17,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not accepting mail"
           description: "baton status shows the cause and the remedy."
+      - alert: BatonNotDelivering
+        expr: min(baton_delivering) == 0 and sum(baton_recent_messages{outcome=~"in_time|late"}) == 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "no mail is being delivered"
+          description: "baton status shows the cause, or else the commonest reply."
       - alert: BatonDegraded
         expr: max(baton_degraded) == 1
         for: 5m

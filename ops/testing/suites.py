@@ -63,9 +63,9 @@ CORE = [
     "Cluster Contacts Feedback Fuzzing Journal MailEvents Node Primitives Routing SMTP Simulator Tracking".split()
 ]
 # With all their seeds, these take longer unoptimised than they take to compile a second time.
-OPTIMISED_UNIT = {"ClusterTests", "RelayTests", "RoutingTests", "SimulatorTests", "TrackingTests"}
-# CI has no time for the full sizes of these, which have no test that is `.fullOnly`.
-THOROUGH_UNIT = {"FuzzingTests", "JournalTests"}
+OPTIMISED_UNIT = {"RelayTests", "SimulatorTests", "TrackingTests"}
+# CI has no time for the full sizes of these, nor for their tests that are `.fullOnly`.
+THOROUGH_UNIT = {"ClusterTests", "FuzzingTests", "JournalTests", "RoutingTests"}
 NAMES = ["lint", *INTEGRATION, "instructions", "drill", "simulations", *UNIT, "races", "packages"]
 GROUPS = {"core": ["simulations", *CORE], "unit": [name for name in UNIT if name not in CORE]}
 
@@ -167,6 +167,7 @@ def simulations() -> Iterator[Test]:
         "late_reports": (["--reports"], 0, 10, 1000),
         "incidents": (["--incidents", replies], 1, 40, 2000),
         "restraint": (["--restraint"], 1, 40, 2000),
+        "status": (["--status", replies], 0, 30, 2000),
         "rejected_senders": (["--refusals", replies], 1, 10, 1000),
     }
     for name, (options, few, full, most) in table.items():

@@ -51,11 +51,7 @@ package func brief(_ seconds: Double) -> String {
     return whole < 86400 ? "\(whole / 3600)h" : "\(whole / 86400)d"
 }
 
-/// Joins names as in `a, b and c`.
-package func listed(_ names: [String]) -> String {
-    guard let last = names.last, names.count > 1 else { return names.first ?? "" }
-    return names.dropLast().joined(separator: ", ") + " and " + last
-}
+package func listed(_ names: [String]) -> String { names.listed() }
 
 /// A final line that names the nodes that did not respond; empty if all did.
 package func silence(_ silent: [String]) -> String {

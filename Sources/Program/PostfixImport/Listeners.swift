@@ -34,6 +34,16 @@ extension Converter {
             listeners = [.object([.init("address", "127.0.0.1:2525")])]
             note("master.cf", "no SMTP server was converted; Baton listens on 127.0.0.1:2525")
         }
+        // Postfix's sendmail command needs no listener. Baton's submits to this one.
+        let hasPort = candidates.flatMap(\.addresses).contains { $0.hasSuffix(":2525") }
+        let local = NetworkSet(["127.0.0.1"].compactMap { AddressRange($0) })
+        if hasPort || !local.subtracting(trusted).isEmpty || isClosed && relayFrom == nil {
+            note(
+                "sendmail",
+                "local programs need a listener that relays for them: name it as server in /etc/baton-sendmail.conf")
+        } else {
+            listeners.append(.object([.init("address", "127.0.0.1:2525")]))
+        }
         var members: [Setting] = [
             .init("hostname", main["myhostname"]), .init("listeners", .list(listeners.unique)),
             .init("relayFrom", isClosed && relayFrom == nil ? [] : trusted.networks),

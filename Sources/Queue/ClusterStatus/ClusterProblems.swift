@@ -56,13 +56,20 @@ package struct ClusterProblems {
         let copies = status.copies
         guard !copies.majority, copies.nodes >= copies.wanted else { return nil }
         let names = down.map(\.name)
+        let stopped = down.filter(\.provedDead).map(\.name)
+        // Silent peers may be serving without this node. Restarting them would then stop mail, and a salvage would duplicate it.
+        let advice =
+            stopped.count + copies.liveNodes >= copies.needed
+            ? "start \(list(stopped, "or")): systemctl start baton  ·  if they are already running: baton doctor  ·  "
+                + "if their disks are permanently lost: baton journal salvage"
+            : "\(status.from) may be cut off: run baton status on \(list(names, "or")), and check the network with "
+                + "baton doctor; start only nodes that are stopped  ·  if they are lost: baton explain no-majority"
         return problem(
             .noMajority, .degraded,
             "\(copies.liveNodes) of \(copies.nodes) nodes respond, but \(copies.needed) are needed",
-            effect: "no mail is accepted (451) or delivered; accepted mail is not lost",
+            effect: "no mail is accepted (451) or delivered here; accepted mail is not lost",
             baton: "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
-            you: "start \(list(names, "or")): systemctl start baton  ·  if they are already running: "
-                + "baton doctor  ·  if their disks are permanently lost: baton journal salvage", nodes: names)
+            you: advice, nodes: names)
     }
 
     private func nodeDown(_ node: StatusAnswer.NodeAnswer) -> ProblemAnswer {
@@ -97,7 +104,9 @@ package struct ClusterProblems {
         return problem(
             .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
             effect: effect, baton: "\(moved)\(name) catches up automatically when it returns",
-            you: "restart it: systemctl start baton (on \(name))  ·  "
+            you: (node.provedDead
+                ? "restart it: systemctl start baton (on \(name))  ·  "
+                : "check its machine and the network: baton doctor  ·  ")
                 + "if permanently lost: baton node forget \(name)",
             nodes: [name])
     }
@@ -124,7 +133,7 @@ package struct ClusterProblems {
             .noAnswer, .warning,
             "\(list(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
             effect: "these figures omit the journals that \(names.count == 1 ? "it owns" : "they own")",
-            baton: "continues normally; mail is not affected",
+            baton: "still counts \(names.count == 1 ? "it" : "them") as working",
             you: "try again; if this persists: baton doctor", nodes: names)
     }
 
@@ -218,6 +227,12 @@ package struct ClusterProblems {
     private var noneMayFail: ProblemAnswer? {
         let copies = status.copies
         guard copies.nodes >= max(3, copies.wanted), copies.mayFail == 0, down.isEmpty else { return nil }
+        if let reason = copies.limitedBy {
+            return problem(
+                .noneMayFail, .degraded, "no node may fail, because \(reason)",
+                effect: "mail can stop if one more node fails", baton: "keeps using the remaining nodes",
+                you: "fix that first; before stopping a node: baton wait --for can-lose-one", nodes: [])
+        }
         let isConfigured = copies.wanted < 3
         return problem(
             .noneMayFail, .degraded,
@@ -318,7 +333,6 @@ package struct ClusterProblems {
 
     /// `a, b and c`.
     private func list(_ names: [String], _ last: String) -> String {
-        guard names.count > 1 else { return names.first ?? "the others" }
-        return names.dropLast().joined(separator: ", ") + " \(last) " + names[names.count - 1]
+        names.isEmpty ? "the others" : names.listed(last)
     }
 }

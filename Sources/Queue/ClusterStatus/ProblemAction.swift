@@ -23,6 +23,7 @@ extension ProblemAnswer.Action {
         case .storeBehind, .storeDamaged, .webhookFailing, .eventsLost, .complaintRate, .oauthFailed, .dkimUnpublished,
             .broadcastStalled, .quarantined, .nodeCrashed, .diskReverted, .mailRescued:
             return nil
+        case .deliveryLate, .submissionsDeferred, .bouncesDropped, .feedbackFailing, .checkFailed: return nil
         case .senderReputation, .senderHeld, .senderRejected, .alertFailing: return nil
         case .diskSlow, .diskStalled, .deliveryStalled, .noneMayFail, .databaseFailed, .descriptorsExhausted,
             .logBlocked, .historyTrimmed, .historyDamaged:

@@ -26,6 +26,14 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
     package var messages: Int?
     /// Nil if no API request can fix the problem.
     package var action: Action?
+    /// The upstream that the problem concerns, if any.
+    package var upstream: String?
+    /// The problems that follow from this one, and are not listed separately.
+    package var includes: [ProblemAnswer]?
+
+    /// Nil for a problem of a newer version.
+    package var kind: Problem.Kind? { Problem.Kind(rawValue: name) }
+    package var isDegraded: Bool { severity == Problem.Severity.degraded.rawValue }
 }
 
 extension ProblemAnswer {
@@ -41,13 +49,14 @@ extension ProblemAnswer {
         subject = problem.subject
         provider = problem.provider
         messages = problem.messages
+        upstream = problem.upstream
         action = Action(problem, nodes: nodes)
     }
 
     /// Merges the same problem of another node into this one.
     mutating func add(_ other: ProblemAnswer) {
-        nodes += other.nodes
-        if other.severity == Problem.Severity.degraded.rawValue { severity = other.severity }
+        nodes += other.nodes.filter { !nodes.contains($0) }
+        if other.isDegraded { severity = other.severity }
         guard let count = other.messages else { return }
         // Replace the number at the start of `effect` with the sum of both counts. A missing count is treated as 0.
         effect = "\(count + (messages ?? 0))" + other.effect.dropFirst("\(count)".count)

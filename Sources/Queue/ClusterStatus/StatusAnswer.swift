@@ -19,6 +19,8 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
         package var majority: Bool
         /// The number of journals that have lost a copy with a disk.
         package var lackingJournals: Int
+        /// Why fewer nodes may fail than the copies would allow; nil if that is not so.
+        package var limitedBy: String?
     }
 
     package struct TakeoverAnswer: Codable, Hashable, Sendable {
@@ -64,7 +66,14 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var version: VersionAnswer?
     /// The number of addresses that are banned from logging in.
     package var bans: Int?
+    /// Nil from a node of 0.3.0.
+    package var flow: MailFlow?
+    /// Nil from a node of 0.3.0, and in a node's report to a peer.
+    package var outcome: OutcomeAnswer?
     package var problems: [ProblemAnswer]
+
+    /// Also the problems that are folded into their causes.
+    package var allProblems: [ProblemAnswer] { problems.flatMap { [$0] + ($0.includes ?? []) } }
 }
 
 /// One node's report on itself and its peers. `StatusMerge` combines these.
@@ -94,6 +103,7 @@ extension StatusAnswer {
         rules = status.rules.map(RuleAnswer.init)
         suppressions = status.suppressions
         bans = status.bans
+        flow = status.flow
         version = VersionAnswer(status.versions)
         problems = status.problems.map { ProblemAnswer($0, nodes: [me.node]) }
     }

@@ -1,4 +1,5 @@
 internal import Node
+internal import Primitives
 
 /// Merges the nodes' reports on themselves and on each other into one status.
 package struct StatusMerge {
@@ -36,7 +37,16 @@ package struct StatusMerge {
         all.drainedNodes = Set(reports.flatMap(\.drainedNodes)).sorted()
         all.disabledUpstreams = Set(reports.flatMap(\.disabledUpstreams)).sorted()
         all.version = VersionAnswer(reports.map(\.version), all.nodes)
-        all.problems = ClusterProblems(all).problems + nodeProblems(isOne: all.nodes.count == 1)
+        let flow = reports.compactMap(\.flow).reduce(into: MailFlow()) { $0.add($1) }
+        all.flow = flow
+        let outcome = OutcomeAnswer(all)
+        all.outcome = outcome
+        let detected = ClusterProblems(all).problems + nodeProblems(isOne: all.nodes.count == 1)
+        // Nodes of 0.3.0 report `delivery-stalled` themselves.
+        let observed = OutcomeProblems(outcome: outcome, flow: flow).problems.filter { problem in
+            !detected.contains { $0.name == problem.name }
+        }
+        all.problems = (detected + observed).folded
         // The most severe first; the order is otherwise kept.
         all.problems =
             all.problems.filter { $0.severity != "warning" } + all.problems.filter { $0.severity == "warning" }
@@ -129,9 +139,36 @@ package struct StatusMerge {
             copies.fewest = min(copies.fewest, good)
             copies.mayFail = min(copies.mayFail, good - (journal.copies.count / 2 + 1))
         }
+        for (most, reason) in otherLimits(all, storing: storing) where max(0, most) < copies.mayFail {
+            (copies.mayFail, copies.limitedBy) = (most, reason)
+        }
         copies.mayFail = max(0, copies.mayFail)
         copies.lackingJournals = all.journals.count { $0.isLackingCopy }
         return copies
+    }
+
+    /// How many nodes may fail for reasons other than the copies: the rest must have room, serve clients and reach an upstream.
+    private func otherLimits(_ all: StatusAnswer, storing: Set<String>) -> [(most: Int, reason: String)] {
+        let announced = reports.flatMap { $0.peers ?? [] }.filter { $0.says["disk"] == "low" }.map(\.name)
+        let full = storing.intersection(announced + reporting(.diskLow).map(\.from))
+        let drained = all.nodes.filter { $0.state == "drained" || $0.state == "draining" }.map(\.name)
+        let cutOff = reporting(.upstreamUnreachableHere).filter { report in
+            report.upstreams.allSatisfy { $0.state == .down || $0.state == .disabled }
+        }
+        let serving = storing.subtracting(full).subtracting(drained)
+        let wanted = all.copies.wanted
+        return [
+            (
+                min(wanted, storing.count) - full.count - (wanted / 2 + 1),
+                "disk space is low on \(full.sorted().listed())"
+            ),
+            (serving.count - 1, "too few nodes are in service"),
+            (serving.subtracting(cutOff.map(\.from)).count - 1, "too few nodes reach an upstream"),
+        ]
+    }
+
+    private func reporting(_ kind: Problem.Kind) -> [StatusAnswer] {
+        reports.filter { $0.problems.contains { $0.kind == kind } }
     }
 
     /// Whether either node reports that it has no connection to the other.
@@ -147,8 +184,7 @@ package struct StatusMerge {
         let announced = reports.flatMap { $0.peers ?? [] }.filter {
             $0.says[Node.diskWaitKey] == Node.diskStalled || $0.says["state"] == NodeStatus.State.stalled.rawValue
         }
-        let reported = reports.filter { $0.problems.contains { $0.name == Problem.Kind.diskStalled.rawValue } }
-        return announced.map(\.name) + reported.map(\.from)
+        return announced.map(\.name) + reporting(.diskStalled).map(\.from)
     }
 
     // MARK: Mail
@@ -251,20 +287,7 @@ struct StatusSummary {
     var text: String {
         let isWarned = status.verdict == .healthy && status.warnings > 0
         let count = isWarned ? ", \(status.warnings) warning\(status.warnings == 1 ? "" : "s")" : ""
-        return "\(status.verdict.rawValue)\(count): \(doing) · \(tolerance(isWarned))"
-    }
-
-    private var doing: String {
-        let isIdle = status.nodes.allSatisfy { $0.sentPerSecond ?? 0 == 0 }
-        let delivers =
-            status.copies.majority && status.upstreams.contains { [.up, .ramping, .partial].contains($0.state) }
-            && !(isIdle && status.problems.contains { $0.name == Problem.Kind.deliveryStalled.rawValue })
-        return switch (status.ready, delivers) {
-        case (true, true): "accepting and delivering"
-        case (true, false): "accepting, not delivering"
-        case (false, true): "not accepting, delivering"
-        case (false, false): "neither accepting nor delivering"
-        }
+        return "\(status.verdict.rawValue)\(count): \(OutcomeAnswer(status).words) · \(tolerance(isWarned))"
     }
 
     private func tolerance(_ isWarned: Bool) -> String {

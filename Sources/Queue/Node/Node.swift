@@ -49,6 +49,9 @@ package struct Node: ~Copyable, Sendable {
     var egress = Egress()
     var shared: SharedState
     var statistics = Statistics()
+    var flow = RecentFlow()
+    var droppedReports = DroppedReports()
+    var checks = UpstreamChecks()
 
     /// Forces an address-only layout, without which this module takes more than twice as long to compile.
     private let layout = AddressOnly()
@@ -217,7 +220,6 @@ package struct Node: ~Copyable, Sendable {
         checkReplicaSpace()
         watchPeers(now, &effects)
         watchDisks(now, &effects)
-        watchProgress(now)
         exchangeRecords(now, &effects)
         shareRouting(now, &effects)
         reviewEgress(now, &effects)

@@ -24,6 +24,7 @@ extension Node {
         if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
         waits.lifetimes = Lifetimes(configuration)
         outbound.hasFeedback = new.upstreams.contains(where: \.isConfirmed)
+        if new.routes != before.routes { checks.routesChanged() }
         if new.upstreams != before.upstreams || new.routes != before.routes
             || new.bounces.upstreams != before.bounces.upstreams
             || new.recipients.isRestricted && new.recipients != before.recipients
@@ -46,6 +47,7 @@ extension Node {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
             renewConnections(of: lane, now, &effects)
             router.monitor.settingsChanged(of: lane, at: now.instant)
+            checks[lane] = nil
         }
         // Read the cluster records again, because some may concern new upstreams and limits.
         shared.routing.recordsRead = [:]

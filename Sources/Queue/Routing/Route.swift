@@ -171,6 +171,21 @@ extension Route {
             && (recipientDomains.isEmpty || recipientDomains.contains { Route.domain(recipientDomain, matches: $0) })
     }
 
+    /// The upstreams that may carry mail from this domain; nil for all, if some of it matches no route.
+    package static func upstreams(forSenderDomain domain: String, in routes: [Route]) -> Set<String>? {
+        var names: Set<String> = []
+        for var route in routes {
+            guard route.senders.isEmpty || route.senders.contains(where: { $0.hasSuffix("@" + domain) }),
+                route.senderDomains.isEmpty
+                    || route.senderDomains.contains(where: { Route.domain(domain, matches: $0) })
+            else { continue }
+            names.formUnion(route.upstreams + route.fallback.joined())
+            route.senderDomains = []
+            if route.takesAll { return names }
+        }
+        return nil
+    }
+
     private static func domain(_ domain: String, matches pattern: String) -> Bool {
         if pattern.hasPrefix(bytes: "*.") {
             return domain.utf8.reversed().starts(with: pattern.utf8.dropFirst().reversed())

@@ -12,6 +12,8 @@ package struct UpstreamFeedback: Hashable, Sendable {
     package var topics: [String] = []
     /// A signing certificate that overrides the one named in SNS messages, for an SNS-compatible service on a private network.
     package var certificateFile: String?
+    /// The operator declares that the upstream reports no deliveries.
+    package var isFailuresOnly = false
 
     package init(_ form: Form) { self.form = form }
 }

@@ -26,6 +26,7 @@ package struct Features: Sendable {
     let complaints: ComplaintWatch
     let domains: DomainWatch
     let alerts: AlertWatch
+    let examination: SelfExamination
     private let rescue: MailRescue
 
     init(_ services: NodeServices, node: any NodeOperations) {
@@ -34,6 +35,7 @@ package struct Features: Sendable {
         (complaints, domains) = (ComplaintWatch(services), DomainWatch(services))
         rescue = MailRescue(services)
         alerts = AlertWatch(services)
+        examination = SelfExamination(services)
         broadcasts = BroadcastHost(services)
         sending = SendingBackend(services, broadcasts)
     }
@@ -42,7 +44,7 @@ package struct Features: Sendable {
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
-            migrate, SenderLog(services).run, sendAlerts,
+            migrate, SenderLog(services).run, sendAlerts, examination.run, UpstreamChecker(services).run,
         ]
     }
 
@@ -109,7 +111,7 @@ extension Features {
         var status = await services.state.status()
         if services.audit.legacy.isMoving || services.idempotencyLog.legacy.isMoving { status.isStoreCurrent = false }
         status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
-        status.problems += alerts.problems
+        status.problems += alerts.problems + examination.problems(of: status.upstreams)
         for case (let error?, let effect) in databases {
             status.problems.append(
                 Problem(

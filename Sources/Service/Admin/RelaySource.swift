@@ -23,7 +23,7 @@ extension Features {
     }
 }
 
-private struct RelaySource: NodeState {
+struct RelaySource: NodeState {
     let relay: RelayHandle
 
     var history: HistoryFollower? { relay.mail?.isKept == true ? relay.mail : nil }
@@ -78,7 +78,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
     package func notes(on id: MessageID) async -> [MailNote.Addressed] { (try? await mail?.notes(on: id).get()) ?? [] }
 
     func sending(of domain: String) async -> SendingAnswer.Node? {
-        SendingAnswer.Node(presentConfiguration, keys: await keys(for: domain))
+        SendingAnswer.Node(presentConfiguration, domain: domain, keys: await keys(for: domain))
     }
 
     package func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
@@ -110,69 +110,6 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
             return EventsAnswer.Event(
                 sequence: event.sequence, time: event.time.rfc3339, node: event.node, name: event.name,
                 text: EventWords(event.name, fields).text)
-        }
-    }
-
-    func examine() async -> [ExaminationAnswer.Line] {
-        let node = configuration.node.name
-        let connections = await peers().connections
-        let peers = connections.map { peer in
-            ExaminationAnswer.Line(
-                node, peer.isReached && peer.isHeard ? .pass : .fail, "peer", PeerWords(peer, from: node).text)
-        }
-        let machine = MachineExamination(
-            presentConfiguration, syncTimes: syncTimes, status: await RelaySource(relay: self).status(),
-            certificates: await certificates())
-        return peers + (await machine.lines()) + (await names(node)) + (await logins(node))
-    }
-
-    private func names(_ node: String) async -> [ExaminationAnswer.Line] {
-        switch await examineNames() {
-        case nil: []
-        case .success(let words): [.init(node, .pass, "mx", words)]
-        case .failure(let failure): [.init(node, .fail, "mx", "direct delivery cannot work: \(failure.text)")]
-        }
-    }
-
-    /// Logs in to the upstreams in parallel, because one that does not respond takes its full timeout.
-    private func logins(_ node: String) async -> [ExaminationAnswer.Line] {
-        await withTaskGroup(of: ExaminationAnswer.Line.self) { group in
-            for upstream in presentConfiguration.upstreams {
-                guard let login = upstream.login else { continue }
-                group.addTask {
-                    switch await self.examine(upstream: upstream.name) {
-                    case .success(let there):
-                        .init(node, .pass, "login", "\(upstream.name): logged in as \(login.user) (\(there))")
-                    case .failure(let failure): .init(node, .fail, "login", "\(upstream.name): \(failure)")
-                    }
-                }
-            }
-            var lines: [ExaminationAnswer.Line] = []
-            for await line in group { lines.append(line) }
-            return lines.sorted { $0.text < $1.text }
-        }
-    }
-}
-
-/// Describes one connection between nodes for `baton doctor`.
-private struct PeerWords {
-    private let peer: PeerStatus
-    private let node: String
-
-    init(_ peer: PeerStatus, from node: String) {
-        self.peer = peer
-        self.node = node
-    }
-
-    var text: String {
-        let problem = peer.problem.map { ": \($0)" } ?? ""
-        guard let name = peer.id?.node else { return "no node has responded at \(peer.address)\(problem)" }
-        return switch (peer.isReached, peer.isHeard) {
-        case (true, true): "\(name) (\(peer.address)): connected in both directions"
-        case (true, false):
-            "\(name) (\(peer.address)) is reachable, but cannot connect to \(node); check the firewall in that direction"
-        case (false, true): "\(name) can connect to \(node), but is not reachable at \(peer.address)\(problem)"
-        case (false, false): "\(name) (\(peer.address)) is not connected\(problem)"
         }
     }
 }

@@ -1,5 +1,6 @@
 package import Configuration
 internal import Primitives
+internal import Routing
 package import SMTP
 
 /// Each node's source addresses, upstreams and DKIM keys, which `baton domain check` compares with the DNS.
@@ -12,6 +13,8 @@ package struct SendingAnswer: Codable, Equatable, Sendable {
         package var spf: [String] = []
         /// Replaces the sender in MAIL FROM; nil keeps the message's own.
         package var envelopeSender: String?
+        /// The type of its feedback, if it has any.
+        package var feedback: String?
     }
 
     package struct Key: Codable, Hashable, Sendable {
@@ -41,8 +44,10 @@ package struct SendingAnswer: Codable, Equatable, Sendable {
 
 extension SendingAnswer.Node {
     /// - Parameter keys: The keys that currently sign the domain's mail.
-    package init(_ configuration: Configuration, keys: [DomainKey]) {
-        let direct = configuration.upstreams.filter(\.addresses.isEmpty).flatMap(\.sourceAddresses)
+    package init(_ configuration: Configuration, domain: String, keys: [DomainKey]) {
+        let routed = Route.upstreams(forSenderDomain: domain, in: configuration.routes)
+        let upstreams = configuration.upstreams.filter { routed?.contains($0.name) ?? true }
+        let direct = upstreams.filter(\.addresses.isEmpty).flatMap(\.sourceAddresses)
         // Find the source addresses of the default routes, by routing to documentation addresses (RFC 5737, RFC 3849).
         let routes = ["192.0.2.1", "2001:db8::1"].compactMap {
             IPAddress($0).flatMap { IPAddress.outbound(towards: $0) }
@@ -50,8 +55,10 @@ extension SendingAnswer.Node {
         let known = [configuration.node.publicAddresses, direct, routes.map(\.description)].first { !$0.isEmpty }
         self.init(
             name: configuration.node.name, addresses: known ?? [],
-            upstreams: configuration.upstreams.map {
-                .init(name: $0.name, addresses: $0.addresses, spf: $0.spf, envelopeSender: $0.envelopeSender)
+            upstreams: upstreams.map {
+                .init(
+                    name: $0.name, addresses: $0.addresses, spf: $0.spf, envelopeSender: $0.envelopeSender,
+                    feedback: $0.feedback?.form.rawValue)
             },
             keys: keys.map { SendingAnswer.Key($0) })
     }

@@ -67,8 +67,12 @@ package final class AlertWatch: Sendable {
             for name in status.drainedNodes where status.nodes.contains(where: { $0.name == name }) {
                 planned[name] = .hours(4)
             }
+            // That no mail is delivered is sent beside its cause, so that a receiver can page on that one name.
+            let folded = status.problems.flatMap { $0.includes ?? [] }
+            let announced = status.problems + folded.filter { $0.kind == .deliveryStalled }
             sightings.observe(
-                status.problems.map { Alert($0, at: Clock.wall()) }, planned: planned, silent: status.silent,
+                announced.map { Alert($0, at: Clock.wall()) }, folded: folded.map { Alert($0, at: Clock.wall()).key },
+                planned: planned, silent: status.silent,
                 at: Clock.instant())
             var answers = await services.askPeers(
                 HTTPRequest(method: "GET", path: "/api/v1/alerts/ledgers"), Array(live.prefix(AlertWatch.watchers)),

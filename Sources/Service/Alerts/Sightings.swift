@@ -21,9 +21,12 @@ struct Sightings: Sendable {
     init(at now: Instant) { (start, maintenanceEnd) = (now, now) }
 
     /// - Parameters:
+    ///   - folded: Problems that are shown as part of another. They cause no alert, but have not ended either.
     ///   - planned: The nodes that were drained or stopped on purpose, and how long each may be down.
     ///   - silent: The nodes whose own problems are unknown.
-    mutating func observe(_ alerts: [Alert], planned: [String: Duration], silent: [String], at now: Instant) {
+    mutating func observe(
+        _ alerts: [Alert], folded: [Alert.Key] = [], planned: [String: Duration], silent: [String], at now: Instant
+    ) {
         seen = seen.filter { now - $0.value.last < Sightings.flappingEndDelay }
         if !planned.isEmpty { maintenanceEnd = now + .minutes(5) }
         (due, self.silent) = ([], Set(silent))
@@ -35,6 +38,7 @@ struct Sightings: Sendable {
             if now < maintenanceEnd, Sightings.ofMaintenance.contains(kind) { delay = .minutes(15) }
             if kind != .nodeDrained, now - first >= delay ?? Sightings.beginDelay { due.append(alert) }
         }
+        for key in folded where seen[key]?.last != now { seen[key] = (now, now) }
     }
 
     func hasEnded(_ alert: Alert, at now: Instant) -> Bool {

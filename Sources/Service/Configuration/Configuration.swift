@@ -158,6 +158,8 @@ package struct Configuration: Hashable, Sendable {
         package var replyRules: ReplyRulesFile?
         /// How long a node that drains or stops waits for work in flight.
         package var drainTimeout = Duration.seconds(25)
+        /// How often a node checks idle upstreams, feedback, sender domains and the sendmail spool; nil for never.
+        package var checkInterval: Duration? = .minutes(5)
     }
 
     package typealias Suppressions = SuppressionSettings

@@ -6,14 +6,18 @@ extension Configuration {
     mutating func readDelivery(_ file: ConfigurationSection, _ directory: String) {
         let keys = [
             "retry", "lifetime", "nullSenderLifetime", "delayWarning", "uncertain", "bounces", "softBounce",
-            "drainTimeout", "replyRules",
+            "drainTimeout", "replyRules", "checkInterval",
         ]
         guard let section = file.section("delivery", keys: keys) else { return }
         delivery.retry = retryWaits(section) ?? delivery.retry
         delivery.lifetime = section.duration("lifetime", in: Configuration.lifetimes) ?? delivery.lifetime
         delivery.nullSenderLifetime =
             section.duration("nullSenderLifetime", in: Configuration.lifetimes) ?? delivery.nullSenderLifetime
-        readDelayWarning(section)
+        delivery.delayWarning = durationOrOff(section, "delayWarning", in: .seconds(10)...Duration.days(60), like: "4h")
+        if section.value("checkInterval") != nil {
+            delivery.checkInterval = durationOrOff(
+                section, "checkInterval", in: .seconds(5)...Duration.days(1), like: "5m")
+        }
         delivery.uncertain = section.choice("uncertain", of: [.resend, .hold]) ?? delivery.uncertain
         delivery.drainTimeout =
             section.duration("drainTimeout", in: .seconds(1)...Duration.minutes(10)) ?? delivery.drainTimeout
@@ -61,14 +65,16 @@ extension Configuration {
         }
     }
 
-    private mutating func readDelayWarning(_ section: ConfigurationSection) {
-        guard let value = section.value("delayWarning") else { return }
-        if case .string("off") = value.kind { return }
+    private func durationOrOff(
+        _ section: ConfigurationSection, _ key: String, in range: ClosedRange<Duration>, like example: String
+    ) -> Duration? {
+        guard let value = section.value(key) else { return nil }
+        if case .string("off") = value.kind { return nil }
         guard case .string(let text) = value.kind, Duration(text: text) != nil else {
-            section.error("delayWarning", "expected \"off\" or a duration such as \"4h\", got \(value.described)")
-            return
+            section.error(key, "expected \"off\" or a duration such as \"\(example)\", got \(value.described)")
+            return nil
         }
-        delivery.delayWarning = section.duration("delayWarning", in: .seconds(10)...Duration.days(60))
+        return section.duration(key, in: range)
     }
 
     private mutating func readBounces(_ section: ConfigurationSection) {

@@ -171,6 +171,7 @@ extension Configuration {
             // `rate` limits bounces per address, which protects victims of forged senders.
             bounces: { send: true, from: "postmaster@relay.example.net", upstreams: ["own"], rate: "10000/h" },
             drainTimeout: "25s",                // how long a stopping node waits for clients and deliveries
+            checkInterval: "5m",                // how often idle upstreams are tested without mail, or "off"
             // replyRules: "replies.tsv",       // reply rules that precede the built-in ones: baton classify --help
             softBounce: false,                  // true: retry permanent failures (useful during a migration)
           },

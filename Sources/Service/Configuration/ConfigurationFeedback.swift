@@ -114,7 +114,7 @@ extension Configuration {
                 upstream.envelopeSender = sender
             }
         }
-        let keys = ["type", "secretFile", "publicKeyFile", "topic", "certificateFile"]
+        let keys = ["type", "secretFile", "publicKeyFile", "topic", "certificateFile", "failuresOnly"]
         guard let given = section.section("feedback", keys: keys) else { return }
         guard let form = given.choice("type", of: UpstreamFeedback.Form.allCases) else {
             if given.value("type") == nil {
@@ -127,6 +127,7 @@ extension Configuration {
         feedback.publicKeyFile = given.string("publicKeyFile").map { resolve($0, directory) }
         feedback.certificateFile = given.string("certificateFile").map { resolve($0, directory) }
         feedback.topics = given.strings("topic", "a topic's ARN")?.map(\.text) ?? []
+        feedback.isFailuresOnly = given.boolean("failuresOnly") ?? false
         checkKeys(of: feedback, given)
         upstream.feedback = feedback
     }

@@ -34,6 +34,12 @@ package final class SenderActivity: Sendable {
     }
 
     private let state = Mutex(State())
+    /// Hears of each submission that was deferred through no fault of its sender.
+    private let onDeferral = Mutex<(@Sendable (Rejection) -> Void)?>(nil)
+
+    package func reportDeferrals(to handler: @escaping @Sendable (Rejection) -> Void) {
+        onDeferral.withLock { $0 = handler }
+    }
 
     package func noteUse(of hash: String, by name: String, expiry: WallTime?, from client: String, at time: WallTime) {
         state.withLock { $0.uses[hash] = Use(time: time, client: client, name: name, expiry: expiry) }
@@ -52,6 +58,7 @@ package final class SenderActivity: Sendable {
     /// Records a rejection. Call it only for known senders, such as clients that `knowsClient` recognises.
     package func note(_ rejection: Rejection, _ kind: Refusal, at now: Now) {
         state.withLock { $0.refusals.add(rejection, kind, at: now) }
+        if kind == .other, rejection.isDeferral { onDeferral.withLock { $0 }?(rejection) }
     }
 
     package func takeRefusals() -> (rows: [UInt64: RefusedMail], totals: [UInt64: RefusedMail]) {
@@ -88,5 +95,16 @@ package final class SenderActivity: Sendable {
                         "give the application the current secret, or extend --expires: baton key show NAME · baton user show NAME"
                 )
             }
+    }
+}
+
+extension Rejection {
+    /// X.4.2 is a client's slow or broken connection (RFC 3463 §3.5), and a deferred RCPT leaves the rest of the message.
+    fileprivate var isDeferral: Bool {
+        switch stage.description {
+        case "http": code >= 500
+        case "rcpt": false
+        default: code < 500 && !reason.contains(bytes: " 4.4.2 ")
+        }
     }
 }

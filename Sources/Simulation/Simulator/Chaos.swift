@@ -119,7 +119,7 @@ extension Simulation {
         }
     }
 
-    private func tellSpace(_ machine: Machine) {
+    func tellSpace(_ machine: Machine) {
         let process = machine.process
         machine.whenLive { [unowned self] in
             guard machine.process == process, machine.isUp else { return }

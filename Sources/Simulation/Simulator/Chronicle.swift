@@ -217,7 +217,7 @@ extension Simulation {
         }
         for (placed, frame) in fresh {
             let key = FrameKey(journal: id, epoch: placed.epoch, offset: placed.offset)
-            oracle.apply(frame.record, key, end: placed.end)
+            oracle.apply(frame.record, key, end: placed.end, at: clock)
             checkAgainstCheckpoints(frame.record, at: placed.offset, of: chronicle)
             checkEvents(frame.record, end: placed.end, of: chronicle)
             checkProducer(frame.record, of: chronicle)

@@ -124,6 +124,9 @@ extension Simulation {
         if let refusal = machine.node?.admission(at: now) {
             say("client \(letter.token) is refused by \(machine.name): \(refusal)")
             if refusal.code < 400 || refusal.code >= 500 { fail("admission says \(refusal)") }
+            machine.node?.noteDeferredSubmission(
+                user: "", sender: letter.sender.map { Address(parsed: $0) }, client: "192.0.2.7",
+                reply: refusal.description, at: now)
             refused(letter)
             return nil
         }

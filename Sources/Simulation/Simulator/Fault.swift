@@ -122,6 +122,9 @@ package struct Totals: Sendable {
     package var upgrades = 0
     /// How often two nodes held the same lease. This must be zero, except in negative tests.
     package var doubleLeases = 0
+    /// How often `status` was read while mail suffered, and how often the nodes that it said may fail were killed.
+    package var sufferings = 0
+    package var testedFailures = 0
 
     package init() {}
 
@@ -158,6 +161,8 @@ package struct Totals: Sendable {
         compactions += other.compactions
         gaps += other.gaps
         upgrades += other.upgrades
+        sufferings += other.sufferings
+        testedFailures += other.testedFailures
     }
 
     /// A human-readable summary of several lines.
@@ -175,6 +180,7 @@ package struct Totals: Sendable {
                 + "\(commands) commands answered, \(records) records written, \(upgrades) changes of the build",
             "egress: \(transfers) journals with stranded mail handed over",
             "compaction: \(compactions) copies compacted, \(gaps) gaps sent to other nodes",
+            "status: read \(sufferings) times while mail suffered, \(testedFailures) claims that nodes may fail tested",
             "faults:",
         ]
         for fault in Fault.allCases {

@@ -1,6 +1,7 @@
 import Journal
 import Node
 import Primitives
+import SMTP
 
 struct AttemptKey: Hashable {
     var journal: JournalID
@@ -38,10 +39,14 @@ struct TrackedMessage {
         var isRefused = false
         /// The recipient's final state according to committed frames; nil while it is unfinished.
         var final: Final?
+        /// When the outcome of its delivery was committed, which can be long after the upstream accepted it.
+        var leftAt: Instant?
         var isHeld = false
         var cancelAsked = false
         var bounceAsked = false
         var tries: UInt32 = 0
+        /// The last deferral by an upstream or a domain.
+        var deferral: (upstream: String, reply: Reply, isGreylisting: Bool)?
         /// The actual delivery result at each upstream that sends feedback, by upstream name.
         var fates: [String: LateReport.Fate] = [:]
         var kept: (attempt: AttemptKey, upstream: String, since: WallTime)?
@@ -178,7 +183,7 @@ struct MailOracle {
 
 // Applies committed frames, in journal order.
 extension MailOracle {
-    mutating func apply(_ record: Record, _ frame: FrameKey, end: UInt64) {
+    mutating func apply(_ record: Record, _ frame: FrameKey, end: UInt64, at time: Instant) {
         let journal = frame.journal
         for id in record.messages where messages[id]?.newest == frame { messages[id]?.isNewestCommitted = true }
         places[journal, default: []].append((frame.offset, end, record.messages))
@@ -192,7 +197,7 @@ extension MailOracle {
             attempts[key] = Attempt(recipients: named, pending: named, epoch: frame.epoch)
             messages[attempt.message]?.attempts.append(key)
             open.insert(key)
-        case .outcome(let outcome): applyOutcome(outcome, frame)
+        case .outcome(let outcome): applyOutcome(outcome, frame, at: time)
         case .takeover: orphaned.formUnion(open.filter { $0.journal == journal })
         case .cancel(let command):
             each(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
@@ -231,7 +236,7 @@ extension MailOracle {
         }
     }
 
-    private mutating func applyOutcome(_ outcome: OutcomeRecord, _ frame: FrameKey) {
+    private mutating func applyOutcome(_ outcome: OutcomeRecord, _ frame: FrameKey, at time: Instant) {
         let journal = frame.journal
         let key = AttemptKey(journal: journal, message: outcome.message, number: outcome.attempt)
         messages[outcome.message]?.wasTried = true
@@ -252,9 +257,16 @@ extension MailOracle {
             }
             messages[outcome.message]?.recipients[index].isHeld = result.isHeld
             messages[outcome.message]?.recipients[index].tries = result.tries
+            if result.code >= 400, final == nil {
+                let enhanced = EnhancedCode(leading: Array(result.enhanced.utf8))
+                let reply = Reply(Int(result.code), enhanced, text: result.reply)
+                messages[outcome.message]?.recipients[index].deferral =
+                    (outcome.upstream, reply, result.greylistedSource != nil)
+            }
             if result.isKept {
                 messages[outcome.message]?.recipients[index].kept = (key, outcome.upstream, outcome.time)
             }
+            if final == .delivered { messages[outcome.message]?.recipients[index].leftAt = time }
             if let final { messages[outcome.message]?.recipients[index].final = final }
         }
         if let notice = outcome.notice { applyAccept(notice, frame) }

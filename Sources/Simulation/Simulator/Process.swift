@@ -108,7 +108,7 @@ extension Simulation {
                 !chronicle.lacksContent(frame.record, among: places)
             else { continue }
             let key = FrameKey(journal: journal, epoch: place.epoch, offset: place.offset)
-            oracle.apply(frame.record, key, end: frame.end)
+            oracle.apply(frame.record, key, end: frame.end, at: clock)
         }
     }
 

@@ -8,6 +8,13 @@ struct Options: Sendable {
         case mix
     }
 
+    /// The runs that need a table of replies, by their options.
+    enum ReplyRun: String, Sendable {
+        case refusals = "--refusals"
+        case incidents = "--incidents"
+        case status = "--status"
+    }
+
     var seed: UInt64?
     var seeds = 1000
     var minutes: Double?
@@ -16,10 +23,9 @@ struct Options: Sendable {
     var jobs = 2
     var shortest = Duration.zero
     var mutant: String?
-    /// If not empty, each seed runs `Simulation.refusals` with these replies instead of a random plan.
+    /// If not empty, each seed runs `replyRun` with these replies instead of a random plan.
     var refusals: [Refusal] = []
-    /// Whether each seed runs `IncidentRun`, with reply texts from `refusals`, instead of `Simulation.refusals`.
-    var hasIncidents = false
+    var replyRun = ReplyRun.refusals
     var checksRestraint = false
     var collectsEvents = false
     var hasProducers = false
@@ -67,6 +73,7 @@ struct Options: Sendable {
               --reports     upstreams report deliveries and blocks: late, repeatedly, out of order, or not at all
               --refusals F  upstreams reject some senders with the replies in table F; other mail must not be delayed
               --incidents F one upstream fails or stalls, with wordings from table F; mail must leave by another in 15 s
+              --status F    compares the headline of baton status with what happens to mail; wordings from table F
               --restraint   verdicts stay final, a slow upstream keeps its mail, and new mail leaves soon after an outage
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
               --scaling     prints the traffic between 3, 9 and 27 nodes, per message and per idle second
@@ -93,8 +100,8 @@ struct Options: Sendable {
                 options.nodes = value(word) {
                     $0 == "mix" ? .mix : Int($0).flatMap { [1, 3, 5].contains($0) ? .some($0) : nil }
                 }
-            case "--refusals", "--incidents":
-                options.hasIncidents = word == "--incidents"
+            case "--refusals", "--incidents", "--status":
+                options.replyRun = ReplyRun(rawValue: word) ?? .refusals
                 options.refusals = value(word) { file in
                     let refusals = (try? String(contentsOfFile: file, encoding: .utf8)).map { Refusal.read($0) }
                     return refusals?.isEmpty == false ? refusals : nil

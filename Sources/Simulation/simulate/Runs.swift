@@ -62,7 +62,12 @@ enum Runs {
         defer { RunningSeeds.set(job, 0, nodes: 0) }
         if options.checksRestraint { return RestraintRun.run(seed: seed, trace: options.traces ? { say($0) } : nil) }
         if !options.refusals.isEmpty {
-            let run = options.hasIncidents ? IncidentRun.run : Simulation.refusals
+            let run =
+                switch options.replyRun {
+                case .refusals: Simulation.refusals
+                case .incidents: IncidentRun.run
+                case .status: StatusRun.run
+                }
             return run(seed, options.refusals, options.traces ? { say($0) } : nil)
         }
         var plan = Plan(seed: seed, nodes: nodes, mutant: mutant)
@@ -136,7 +141,7 @@ enum Runs {
                     progress.failures.append((seed, violation))
                     say("FAIL  seed \(seed), \(nodes) nodes: \(violation)")
                     let shortest = options.shortest > .zero ? " --shortest \(options.shortest.components.seconds)" : ""
-                    let table = options.hasIncidents ? "--incidents FILE" : "--refusals FILE"
+                    let table = "\(options.replyRun.rawValue) FILE"
                     let modes = [
                         (options.hasProducers, " --producers"), (options.collectsEvents, " --events"),
                         (options.hasKeys, " --keys"), (options.hasStaleNodes, " --stale"),

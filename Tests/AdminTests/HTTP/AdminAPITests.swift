@@ -46,7 +46,7 @@ struct AdminAPITests {
         #expect(summary { $0.problems = [problem(.warning)] }.hasPrefix("healthy, 1 warning: accepting and delivering"))
         #expect(summary { $0.problems = [problem(.degraded)] }.hasPrefix("degraded: accepting and delivering"))
         #expect(summary { $0.isReady = false }.hasPrefix("degraded: not accepting, delivering"))
-        #expect(summary { $0.upstreams = [] }.hasPrefix("healthy: accepting, not delivering"))
+        #expect(summary { $0.upstreams = [] }.hasPrefix("degraded: accepting, not delivering"))
         #expect(summary { $0.state = .draining }.hasPrefix("draining: "))
     }
 

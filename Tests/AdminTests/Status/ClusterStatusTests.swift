@@ -110,8 +110,9 @@ struct ClusterStatusTests {
         let status = try await status(cluster)
         #expect(
             status.summary == "degraded: neither accepting nor delivering · 1 of 3 nodes alive, 2 needed")
-        #expect(status.problems.map(\.name) == ["no-majority", "node-down", "node-down"])
-        #expect(status.problems[0].you.hasPrefix("start b or c: systemctl start baton"))
+        #expect(status.problems.count == 1)
+        #expect(status.allProblems.map(\.name) == ["no-majority", "node-down", "node-down", "delivery-stalled"])
+        #expect(status.problems[0].you.hasPrefix("a may be cut off: run baton status on b or c"))
         #expect(!status.copies.majority)
     }
 

@@ -85,6 +85,13 @@ struct CheckTests {
         #expect(WaitGoal.empty.missing(rest) == nil, "its owner counts them itself")
         rest.silent = ["b", "c"]
         #expect(WaitGoal.empty.missing(rest) == "b and c did not respond")
+        var replaced = healthy
+        replaced.journals = rest.journals
+        replaced.journals[0].unfinished = 0
+        replaced.journals[0].copies = try [true, false, false].map {
+            try Answers.decode(#"{"node": "a", "disk": "", "alive": true, "lost": \#($0)}"#)
+        }
+        #expect(WaitGoal.canLoseOne.missing(replaced) == "a lost copy of 1 journal is not replaced yet")
         var empty = healthy
         empty.queue.messages = 0
         #expect(WaitGoal.empty.missing(empty) == nil)

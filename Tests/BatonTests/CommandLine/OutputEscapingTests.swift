@@ -4,6 +4,7 @@ import TestSupport
 import Testing
 
 @testable import Commands
+@testable import SenderDomains
 @testable import LoadGenerator
 
 @Suite(.timeLimited) struct OutputEscapingTests {

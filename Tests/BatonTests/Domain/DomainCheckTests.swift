@@ -8,6 +8,7 @@ import Testing
 
 @testable import AdminTypes
 @testable import Commands
+@testable import SenderDomains
 
 /// Zone lines `name TYPE value` as the only DNS there is.
 private struct Zone {
@@ -17,6 +18,7 @@ private struct Zone {
         var records: [DNSRecord] = []
         for line in lines {
             let words = line.split(separator: " ", maxSplits: 2).map(String.init)
+            if words[0] == name, words[1] == "SERVFAIL" { throw .failed(name: name, reason: "SERVFAIL") }
             guard words[0] == name, words[1] == "\(type)".uppercased() else { continue }
             switch type {
             case .txt: records.append(.text(Array(words[2].utf8)))
@@ -37,14 +39,14 @@ private func node(_ name: String, _ address: String, keys: [SendingAnswer.Key] =
         upstreams: [
             .init(name: "direct", addresses: []),
             .init(
-                name: "ses", addresses: ["email-smtp.eu-west-1.amazonaws.com:587"],
+                name: "relay", addresses: ["relay.example.org:587"], spf: ["include:spf.example.org"],
                 envelopeSender: "b+{id}@b.example.net"),
         ], keys: keys)
 }
 
 private let good = [
     "s1._domainkey.example.net TXT v=DKIM1; p=AA AA", "example.net TXT v=spf1 ip4:198.51.100.0/30 -all",
-    "b.example.net TXT v=spf1 include:amazonses.com -all", "amazonses.com TXT v=spf1 ip4:203.0.113.0/24 -all",
+    "b.example.net TXT v=spf1 include:spf.example.org -all", "spf.example.org TXT v=spf1 ip4:203.0.113.0/24 -all",
     "_dmarc.example.net TXT v=DMARC1; p=reject", "example.net MX mx.example.net", "b.example.net MX mx.example.net",
     "mx.example.net A 198.51.100.9", "_mta-sts.example.net TXT v=STSv1; id=1;", "mta-sts.example.net A 198.51.100.9",
     "_smtp._tls.example.net TXT v=TLSRPTv1; rua=mailto:t@example.net",
@@ -96,6 +98,32 @@ struct DomainCheckTests {
         #expect(line.record?.value == "v=spf1 ip4:198.51.100.0/30 ip4:198.51.100.77 -all")
     }
 
+    @Test("a provider that replaces the envelope sender needs no SPF record, and SPF does not help with DMARC")
+    func replacedSender() async {
+        var ses = nodes[0]
+        ses.upstreams = [.init(name: "ses", addresses: ["email-smtp.eu-west-1.amazonaws.com:587"])]
+        #expect(await check(good, [ses]).filter { $0.result != .pass } == [])
+        ses.keys = []
+        let dmarc = await check(good, [ses]).filter { $0.check == "dmarc" }
+        #expect(dmarc.map(\.unknown) == [true] && dmarc[0].text.contains("fails DMARC unless that provider signs"))
+        ses.upstreams[0].addresses = ["ec2-1.compute.amazonaws.com:25"]
+        #expect(await !check(good, [ses]).contains { $0.text.contains("replaces") })
+    }
+
+    @Test("DMARC is judged for each upstream, by what passes there")
+    func perUpstream() async {
+        let unpublished = good.filter { !$0.hasPrefix("s1.") }
+        let dmarc = await check(unpublished, [node("c", "198.51.100.77")]).filter { $0.check == "dmarc" }
+        #expect(dmarc.map(\.result) == [.fail, .warn])
+        #expect(dmarc[0].text.contains("direct fails DMARC") && dmarc[1].text.contains("relay has no valid signature"))
+    }
+
+    @Test("DNS trouble is unknown, not failed", arguments: Set(good.map { $0.prefix { $0 != " " } }))
+    func dnsTrouble(name: Substring) async {
+        let lines = await check(["\(name) SERVFAIL"] + good, nodes)
+        #expect(lines.contains { $0.unknown == true } && !lines.contains { $0.result == .fail })
+    }
+
     @Test("a node without the key fails")
     func lacking() async throws {
         let lines = await check(good, nodes + [node("c", "198.51.100.3", keys: [])])
@@ -109,8 +137,8 @@ struct DomainCheckTests {
             ("s1._domainkey", "v=DKIM1; p=BBBB", "dkim", "does not match the signing key"),
             ("s1._domainkey", "v=DKIM1; p=", "dkim", "revoked"),
             ("s1._domainkey", "v=DKIM1; h=sha1; p=AAAA", "dkim", "sha1"),
-            ("amazonses.com TXT", "v=spf1 -all", "spf", "resolves to no address"),
-            ("b.example.net TXT", "v=spf1 -all", "spf", "does not authorize ses:"),
+            ("spf.example.org TXT", "v=spf1 -all", "spf", "resolves to no address"),
+            ("b.example.net TXT", "v=spf1 -all", "spf", "does not authorize relay:"),
             ("b.example.net TXT", "v=spf1 +all", "spf", "every host on the internet"),
             ("b.example.net TXT", "v=spf1 ipv4:1", "spf", "malformed"),
             ("_dmarc", "", "dmarc", "no record"), ("_dmarc", "v=DMARC1; rua=x", "dmarc", "needs p="),

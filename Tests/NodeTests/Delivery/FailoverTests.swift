@@ -21,7 +21,7 @@ struct FailoverTests {
             probe.advance(.minutes(1))
             if !probe.wanted.isEmpty { try probe.refuse("up", .greeting, Reply(554, 5, 3, 2, "go away")) }
         }
-        #expect(probe.problems == ["upstream-login-failed", "delivery-stalled"])
+        #expect(probe.problems == ["upstream-login-failed"] && probe.headline == "degraded: accepting, not delivering")
         #expect(probe.outcomes.isEmpty)
         #expect(probe.message(id)?.recipients.map(\.tries) == [1])
     }

@@ -34,6 +34,13 @@ extension ClientSession {
                 fail("rejected STARTTLS", reply, &actions)
             }
         case .login: logIn(login.handle(reply), &actions)
+        case .sender:
+            senderReplies.append(reply)
+            output.append(text: "RSET\r\n")
+            phase = .reset
+        case .reset:
+            guard reply.isSuccess else { return fail("rejected RSET", reply, &actions) }
+            open(&actions)
         case .handshake, .closed: break
         case .open: handleTransactionReply(reply, &actions)
         }
@@ -85,6 +92,13 @@ extension ClientSession {
     }
 
     private mutating func open(_ actions: inout [Action]) {
+        if let sender = configuration.sendersToCheck.dropFirst(senderReplies.count).first {
+            let request = TransactionRequest(id: 0, reversePath: sender, recipients: [], size: nil)
+            if request.refusal(capabilities) == nil {
+                output.append(mail: request, capabilities)
+                return phase = .sender
+            }
+        }
         phase = .open
         actions.append(.ready(capabilities))
         quitIfIdle(&actions)

@@ -33,10 +33,14 @@ package struct ClientSession: ~Copyable, Sendable {
         package var chunking: Bool
         /// SASL mechanisms in order of preference; empty for no login.
         package var mechanisms: [String]
+        /// Senders to try with MAIL and RSET before the session is ready. The replies are in `senderReplies`.
+        package var sendersToCheck: [Address]
 
         package init(
-            helo: String, tls: TLS = .off, pipelining: Bool = true, chunking: Bool = false, mechanisms: [String] = []
+            helo: String, tls: TLS = .off, pipelining: Bool = true, chunking: Bool = false, mechanisms: [String] = [],
+            sendersToCheck: [Address] = []
         ) {
+            self.sendersToCheck = sendersToCheck
             self.mechanisms = mechanisms
             self.helo = Array(helo.utf8)
             self.tls = tls
@@ -91,12 +95,13 @@ package struct ClientSession: ~Copyable, Sendable {
     /// What the session is waiting for. `ClientTimeouts.limit` gives the duration.
     package enum Deadline: Hashable, Sendable { case greeting, command, data, finalDot, none }
 
-    enum Phase: Hashable { case greeting, ehlo, helo, startTLS, handshake, login, open, closed }
+    enum Phase: Hashable { case greeting, ehlo, helo, startTLS, handshake, login, sender, reset, open, closed }
 
     package let configuration: Configuration
     package internal(set) var capabilities = Capabilities()
     /// The text of the upstream's 220 reply.
     package internal(set) var greeting: [UInt8] = []
+    package internal(set) var senderReplies: [Reply] = []
     package internal(set) var isEncrypted = false
     /// The number of transactions that have ended on this connection.
     package private(set) var completed = 0
@@ -141,7 +146,7 @@ package struct ClientSession: ~Copyable, Sendable {
         case .ehlo, .helo: .ehlo
         case .startTLS, .handshake: .startTLS
         case .login: .login
-        case .open, .closed: current?.stage ?? .mail
+        case .sender, .reset, .open, .closed: current?.stage ?? .mail
         }
     }
 
@@ -211,7 +216,7 @@ package struct ClientSession: ~Copyable, Sendable {
     private var deadline: Deadline {
         switch phase {
         case .greeting: .greeting
-        case .ehlo, .helo, .startTLS, .handshake, .login: .command
+        case .ehlo, .helo, .startTLS, .handshake, .login, .sender, .reset: .command
         case .closed: .none
         case .open:
             switch current?.step {

@@ -37,3 +37,13 @@ struct AuthorScan {
 
     private mutating func add(_ byte: UInt8) { hash = (hash ^ UInt32(lowercased(byte))) &* 16_777_619 }
 }
+
+extension Address {
+    /// The `ContentSummary.author` of a message with this `From` address.
+    package var authorHash: UInt32 {
+        var scan = AuthorScan()
+        // The scan keeps no pointer to the bytes.
+        bytes.withUnsafeBytes { scan.consume($0[...]) }
+        return scan.hash
+    }
+}

@@ -23,7 +23,7 @@ let checkCommands = [
         ] + AdminClient.options,
         examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"], run: wait),
     CommandSpec(
-        ["doctor"], "checks disks, clocks, peer connections, limits and upstreams",
+        ["doctor"], "checks disks, clocks, peers, limits, upstreams and domains",
         options: AdminClient.options, examples: ["baton doctor"], run: doctor),
 ]
 
@@ -90,9 +90,15 @@ enum WaitGoal: String, CaseIterable {
             let behind = status.nodes.filter { $0.storeCurrent == false }.map(\.name)
             if !behind.isEmpty { return "the store is still being copied to \(listed(behind))" }
             if copies.mayFail > 0, status.ready {
+                // Even a journal without queued mail needs a majority, to retire and to drop the mail that it has finished.
+                let exposed = status.journals.count {
+                    $0.isLackingCopy && $0.copies.count { !$0.lost } == $0.copies.count / 2 + 1
+                }
+                if exposed > 0 { return "a lost copy of \(counted(exposed, "journal")) is not replaced yet" }
                 let pending = status.nodes.compactMap(StatusText.history)
                 return pending.isEmpty ? nil : pending.joined(separator: "; ")
             }
+            if let reason = copies.limitedBy, copies.mayFail == 0 { return "no node may fail, because \(reason)" }
             return
                 "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"
         case .empty:

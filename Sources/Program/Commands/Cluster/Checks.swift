@@ -1,5 +1,6 @@
 internal import ClusterStatus
 internal import FoundationEssentials
+internal import Node
 internal import Primitives
 
 /// The result of one monitoring check.
@@ -27,6 +28,7 @@ struct Checks {
 
     static let names = [
         "process", "ready", "quorum", "copies", "queue-age", "upstreams", "disk", "clock", "certificates", "problems",
+        "delivery",
     ]
 
     let status: StatusAnswer
@@ -44,6 +46,7 @@ struct Checks {
             case "disk": disk
             case "clock": clock
             case "problems": problems
+            case "delivery": delivery
             default: certificates
             }
         return CheckResult(name: name, state: state, text: text, value: value)
@@ -58,8 +61,24 @@ struct Checks {
         let isCritical = status.problems.contains {
             $0.severity == "degraded" && !["node-down", "none-may-fail"].contains($0.name)
         }
-        let names = Set(status.problems.map(\.name)).sorted()
+        let names = Set(status.allProblems.map(\.name)).sorted()
         return (isCritical ? .critical : .warning, "\(listed(names)); see baton status", Double(status.problems.count))
+    }
+
+    private var delivery: Finding {
+        guard let outcome = status.outcome, let flow = status.flow?.all else {
+            return (.ok, "not measured by this node's version", nil)
+        }
+        let share = outcome.inTimeShare
+        let words =
+            flow.due == 0
+            ? "no mail is overdue" : "\(grouped(flow.inTime)) of \(counted(flow.due, "message")) left in time"
+        let reply = flow.reasons.commonest.map { ": \($0.text)" } ?? ""
+        return switch outcome.delivery {
+        case .normal: (.ok, words, share)
+        case .impaired: (.warning, "mail is late or fails; \(words)\(reply)", share)
+        case .stopped: (.critical, "not delivering; \(words)\(reply)", share)
+        }
     }
 
     private var process: Finding {
@@ -108,6 +127,8 @@ struct Checks {
         let others = status.upstreams.filter { ![.up, .ramping].contains($0.state) }
         var words = "\(up.count) of \(status.upstreams.count) up"
         if !others.isEmpty { words += "; \(listed(others.map { "\($0.name) \($0.state)" }))" }
+        let untested = up.filter { $0.stateWord == "untested" }.map(\.name)
+        if !untested.isEmpty { words += "; \(listed(untested)) untested" }
         let isPartly = others.contains { $0.state == .partial }
         let state: CheckResult.State = up.isEmpty && !isPartly ? .critical : others.isEmpty ? .ok : .warning
         return (state, words, Double(up.count))

@@ -1,4 +1,5 @@
 internal import ClusterStatus
+internal import Node
 internal import Primitives
 
 /// The text output of `baton status` (`commands.md`, 'baton status'). It is short when healthy, and gives a remedy for
@@ -13,7 +14,9 @@ struct StatusText {
     }
 
     var text: String {
-        let blocks = [[verdict], nodes, queue + [recent], takeovers, history, upstreams, bans, problems]
+        let blocks = [
+            [verdict], nodes, queue + [recent] + flow, takeovers, history, upstreams, untested, bans, problems,
+        ]
         return blocks.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n") + "\n"
     }
 
@@ -98,6 +101,22 @@ struct StatusText {
             + "deferred \(grouped(recent.deferred)) · bounced \(grouped(recent.bounced)) · uncertain \(grouped(recent.uncertain))"
     }
 
+    /// The two shares behind the headline, if either is below 100 %.
+    private var flow: [String] {
+        guard let outcome = status.outcome, min(outcome.acceptedShare, outcome.inTimeShare) < 1 else { return [] }
+        return [
+            "1 MIN  \(percentage(outcome.acceptedShare)) of submissions accepted · "
+                + "\(percentage(outcome.inTimeShare)) of due mail left in time"
+        ]
+    }
+
+    private var untested: [String] {
+        let parts = status.upstreams.filter { $0.state != .disabled && $0.untested?.isEmpty == false }.map {
+            "\($0.name): \(listed($0.untested ?? []))"
+        }
+        return parts.isEmpty ? [] : wrapped(parts, lead: "UNTESTED  ", indent: "          ")
+    }
+
     /// The takeovers of the last 15 minutes, with a paragraph for each former owner.
     private var takeovers: [String] {
         let now = WallTime(rfc3339: status.time)
@@ -116,7 +135,7 @@ struct StatusText {
         let areHealthy = status.upstreams.allSatisfy { $0.state == .up || $0.state == .disabled }
         guard areHealthy, !takeovers.isEmpty else { return heading(UpstreamText.table(status.upstreams)) }
         let parts = status.upstreams.map { upstream in
-            "\(upstream.name) \(upstream.state)\(upstream.share.map { " \(percentage($0))" } ?? "")"
+            "\(upstream.name) \(upstream.stateWord)\(upstream.share.map { " \(percentage($0))" } ?? "")"
         }
         return wrapped(parts, lead: "UPSTREAM  ", indent: "          ")
     }
@@ -130,10 +149,9 @@ struct StatusText {
             let summary = folded(problem.summary, TextTable.width - problem.name.count - 3)
             lines.append(" \(head)  \(summary.first ?? "")")
             lines += summary.dropFirst().map { "   \($0)" }
-            let parts = [
-                ("it says", problem.says ?? ""), ("effect ", problem.effect), ("baton  ", problem.baton),
-                ("you    ", problem.you),
-            ]
+            var parts = [("it says", problem.says ?? ""), ("effect ", problem.effect)]
+            parts += (problem.includes ?? []).compactMap(\.asEffect).map { ("       ", $0) }
+            parts += [("baton  ", problem.baton), ("you    ", problem.you)]
             for (label, text) in parts where !text.isEmpty {
                 for (index, part) in folded(text, TextTable.width - 12).enumerated() {
                     lines.append("   \(index == 0 ? label : "       ")  \(printable(part))")
@@ -146,5 +164,17 @@ struct StatusText {
     private func heading(_ lines: [String]) -> [String] {
         guard let first = lines.first else { return [] }
         return [Output.tinted(first, .heading, colour: colour)] + lines.dropFirst()
+    }
+}
+
+extension ProblemAnswer {
+    /// How a folded problem reads among the effects of its cause; nil if it would only repeat that, or blame another.
+    fileprivate var asEffect: String? {
+        switch kind {
+        case .deliveryStalled, .deliveryLate: "\(name): \(summary); \(effect)"
+        case .submissionsDeferred, .nodeDown, .noneMayFail, .senderRejected, .bouncesDropped, .checkFailed:
+            "\(name): \(summary)"
+        default: nil
+        }
     }
 }

@@ -2,6 +2,7 @@ internal import Configuration
 internal import Glibc
 internal import Relay
 internal import SMTP
+internal import SenderDomains
 
 let dkimCommands = [
     CommandSpec(

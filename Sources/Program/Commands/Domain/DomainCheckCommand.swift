@@ -6,6 +6,7 @@ internal import Platform
 internal import Primitives
 internal import Relay
 internal import SMTP
+internal import SenderDomains
 
 let domainCheckCommands = [
     CommandSpec(
@@ -43,4 +44,13 @@ private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
     }
     Output.write(arguments.has("json") ? try JSONText.bytes(answer) : Array(answer.text.utf8))
     return answer.lines.contains { $0.result == .fail } ? 1 : 0
+}
+
+extension DomainAnswer {
+    var text: String {
+        Finding.text(
+            lines.map {
+                Finding(result: $0.result, columns: [$0.check], text: $0.text, paste: $0.record?.zoneLine ?? "")
+            })
+    }
 }

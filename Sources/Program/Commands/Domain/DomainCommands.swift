@@ -3,6 +3,7 @@ internal import AdminTypes
 internal import Platform
 internal import Primitives
 internal import SMTP
+internal import SenderDomains
 internal import Submission
 
 private let keyOptions =
@@ -42,7 +43,7 @@ private func addDomain(_ arguments: Arguments) async throws -> Int32 {
     return try client.show("/api/v1/domains", posting: request, arguments) { (domain: DomainsAnswer.Domain) in
         printNewKey(of: domain)
         let sending: SendingAnswer = try client.get("/api/v1/sending?scope=local&domain=\(encoded(domain.name))")
-        let terms = sending.nodes.flatMap(\.upstreams).map(DomainCheck.spfTerms)
+        let terms = sending.nodes.flatMap(\.upstreams).map(\.spfTerms)
         var records = [ZoneRecord.monitoringPolicy(for: domain.name)]
         if !terms.isEmpty, !terms.contains([]) {
             records.insert(ZoneRecord(name: domain.name, value: SPFText.adding(terms.flatMap(\.self), to: nil)), at: 0)

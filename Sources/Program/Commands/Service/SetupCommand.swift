@@ -1,3 +1,4 @@
+internal import AdminTypes
 internal import Configuration
 internal import EventLoop
 internal import FoundationEssentials
@@ -146,6 +147,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
             postfix == nil
                 ? "start the node: systemctl restart baton" : "for the cut-over, see postfix.md in the manual")
     }
+    defer { if starts { examineNewNode(at: data) } }
     guard invitation == nil else { return 0 }
     let deployment = try Deployment(path)
     Output.write(deployment.ports + deployment.urls)
@@ -231,6 +233,19 @@ private func startNode(_ files: SetupFiles, replacing former: String?) async thr
     }
     try systemctl("restart")
     Output.line("started the node")
+}
+
+/// Prints what `baton doctor` finds on this node. Its peers are left out, because they may not be set up yet.
+private func examineNewNode(at data: String) {
+    do {
+        let client = AdminClient(.unix(data + "/admin.sock"))
+        var answer: ExaminationAnswer = try client.get("/api/v1/examination?scope=local")
+        answer.lines.removeAll { $0.check == "peer" }
+        Output.write("\n" + DoctorText.text(answer))
+    } catch {
+        Output.error(
+            "warning: the node is untested (\((error as? CommandFailure)?.text ?? "\(error)")); run: baton doctor")
+    }
 }
 
 private func convert(_ directory: String, _ plan: ClusterPlan) throws -> PostfixConversion {

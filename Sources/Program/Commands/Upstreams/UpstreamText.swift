@@ -46,7 +46,7 @@ enum UpstreamText {
 
     private static func word(for upstream: UpstreamStatus) -> String {
         upstream.downAt.isEmpty || upstream.state != .partial
-            ? upstream.state.rawValue : "down at \(upstream.downAt.joined(separator: " "))"
+            ? upstream.stateWord : "down at \(upstream.downAt.joined(separator: " "))"
     }
 
     static func details(_ upstream: UpstreamStatus) -> String {
@@ -65,6 +65,10 @@ enum UpstreamText {
             lines.append(
                 "connections  \(span(connect)) to connect, \(span(greeting)) to greet; \(failed) of them failed")
         }
+        if let tested = upstream.testedSeconds {
+            lines.append("tested       \(span(tested)) ago, by a check or by mail")
+        }
+        if let untested = upstream.untested, !untested.isEmpty { lines.append("untested     \(listed(untested))") }
         if let tls = upstream.tls { lines.append("encryption   \(tls)") }
         if let expiry = upstream.certificateExpiry { lines.append("certificate  valid until \(expiry)") }
         if upstream.blind {

@@ -224,6 +224,7 @@ extension Node {
         guard queue[key].unfinished > 0 || queue[key].ticket != nil else { return }
         statistics.counters.accepted += 1
         statistics.recent.add(.accepted, at: now.instant)
+        countFlow(of: key, now) { $0.accepted += 1 }
         statistics.counters.acceptTime.record(now.instant - since)
         if let ticket = queue[key].ticket.take() {
             effects.append(.answer(ticket, .queued(queue[key].id)))

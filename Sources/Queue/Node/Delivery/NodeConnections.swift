@@ -29,6 +29,7 @@ extension Node {
         }
         outbound.lanes[lane].connecting -= 1
         if state != .serving { return close(id, now, &effects) }
+        checks.connected(to: lane, at: now.instant)
         router.monitor.record(.tls(tls), of: lane, at: now.instant)
         if let line = connection.domain, let domain = outbound.lanes[lane].domains?.name(line) {
             outbound.lanes[lane].domains?.connected(line)

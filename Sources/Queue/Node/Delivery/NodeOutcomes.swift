@@ -155,6 +155,7 @@ extension Node {
                 record.results[record.results.count - 1].isReportedOn = true
             }
         }
+        if checks.wantsSample(at: now.instant) { sampleSender(of: settlement, now) }
         if outbound.hasFeedback { keepDelivered(&record, of: key, now) }
         queue[key].uncommitted += 1
         let journal = queue[key].journal
@@ -263,7 +264,25 @@ extension Node {
             noteReclaimed(queue[key].journal, now, &effects)
         }
         let lane = outbound.lanes.index(of: record.upstream)
-        for result in record.results { note(result, of: key, record, facts, lane, now, &effects) }
+        var delivered: Int?
+        var rejection: FlowCounts.Reason?
+        for result in record.results {
+            let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
+            let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)
+            var replyClass: ReplyClass?
+            if result.code >= 400 {
+                let meaning = classify(result.smtpReply, at: nil, provider, key, result.recipient)
+                rejection = noteFailure(result, meaning, of: key, at: lane, now) ?? rejection
+                replyClass = meaning.replyClass
+            }
+            if result.status == .delivered { delivered = Int(result.recipient) }
+            note(result, of: key, record, facts, (lane, provider, replyClass), now, &effects)
+        }
+        if let delivered {
+            countDeparture(of: delivered, in: key, by: lane, facts, now)
+        } else if let rejection {
+            countRejection(of: key, rejection, now)
+        }
         if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
         if let notice, let accept = record.notice {
             acceptCommitted(notice, since: now.instant, Note.Accepted(accept), now, &effects)
@@ -273,9 +292,9 @@ extension Node {
 
     private mutating func note(
         _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts,
-        _ lane: Int?,
-        _ now: Now, _ effects: inout [NodeEffect]
+        _ labels: (lane: Int?, provider: ProviderID, replyClass: ReplyClass?), _ now: Now, _ effects: inout [NodeEffect]
     ) {
+        let (lane, provider, replyClass) = labels
         let status: Note.Result.Status
         let kind: RecentCounts.Kind
         switch result.status {
@@ -300,8 +319,6 @@ extension Node {
             outbound.lanes[lane].totals.add(status)
         }
         let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
-        let provider = facts.provider ?? router.providers.provider(of: recipient.domainKey)
-        let replyClass = result.code >= 400 ? self.replyClass(of: result, key, provider) : nil
         statistics.add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
         effects.append(
             .note(
@@ -316,14 +333,6 @@ extension Node {
                         replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
                         recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
                         client: queue[key].clientAddress))))
-    }
-
-    private func replyClass(
-        of result: Journal.RecipientResult, _ message: MessageKey, _ provider: ProviderID
-    ) -> ReplyClass {
-        let reply = Reply(
-            Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
-        return classify(reply, at: nil, provider, message, result.recipient).replyClass
     }
 
     /// Removes a message from the index once all its recipients are finished, none is kept, and their outcomes are committed.

@@ -113,6 +113,7 @@ extension Node {
                 queue[key].unfinished += 1
                 queue[key].wasResent = true
                 queue[key].recipients[position].state = .waiting(until: present.instant)
+                queue[key].recipients[position].becomeDue(at: command.time)
                 queue[key].recipients[position].failedUpstreams.append(upstream)
                 queue[key].recipients[position].lastReply = command.reason.truncated(toBytes: 256)
             default: stopKeeping(position, of: key)

@@ -9,7 +9,7 @@ extension Node {
 
     mutating func watchConfirmations(_ now: Now, _ effects: inout [NodeEffect]) {
         for lane in outbound.lanes.indices {
-            guard outbound.lanes[lane].upstream.feedback != nil else {
+            guard outbound.lanes[lane].upstream.feedback?.isFailuresOnly == false else {
                 if router.monitor.confirmations[lane].state.usual != nil { store(.init(), of: lane, now, &effects) }
                 router.monitor.forgetConfirmations(of: lane)
                 continue

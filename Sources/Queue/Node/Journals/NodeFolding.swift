@@ -116,6 +116,8 @@ extension Node {
                 queue[key].recipients[position].lastReply = String(
                     decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
                     as: UTF8.self)
+                // Classifying every reply would slow recovery, so only the status code is read.
+                if result.smtpReply.hasRecipientStatus { queue[key].recipients[position].delay = .recipient }
                 if result.status == .deferred, let lane = outbound.lanes.index(of: outcome.upstream) {
                     let greylisting = result.greylistedSource.map {
                         Greylisting(lane: lane, source: outbound.lanes[lane].sourceIndex(of: $0))

@@ -354,7 +354,7 @@ struct Destinations: Sendable {
 
 extension Reply {
     /// The reply with at most 256 bytes of text, because one is kept for each destination.
-    fileprivate var shortened: Reply { Reply(code, enhanced, text: Array(text.prefix(256))) }
+    var shortened: Reply { Reply(code, enhanced, text: Array(text.prefix(256))) }
 }
 
 extension Destinations.Destination {

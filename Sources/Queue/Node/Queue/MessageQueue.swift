@@ -104,6 +104,7 @@ struct MessageQueue: ~Copyable, Sendable {
         for position in self[key].recipients.indices {
             guard case .waiting = self[key].recipients[position].state else { continue }
             self[key].recipients[position].state = .waiting(until: now.instant)
+            self[key].recipients[position].becomeDue(at: now.wall)
         }
         schedule(key)
     }

@@ -235,7 +235,7 @@ extension Node {
         case .noneFree(let free) where job.tried == 0:
             postpone(
                 key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
-                now,
+                as: delayAtLimit(of: key), now,
                 &effects)
         case .noneTrusted, .noneFree, .noneUsable, .exhausted:
             let reply =
@@ -248,7 +248,8 @@ extension Node {
     /// Ends a job without counting its try, and makes it due after `time`, with jitter so that postponed mail does not
     /// return all at once. A message that is past its lifetime expires instead.
     private mutating func postpone(
-        _ key: JobKey, until time: Instant, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]
+        _ key: JobKey, until time: Instant, _ reply: Reply, as delay: Recipient.Delay = .unexpected, _ now: Now,
+        _ effects: inout [NodeEffect]
     ) {
         let message = queue.jobs[key].message
         let recipients = queue.jobs[key].recipients
@@ -269,6 +270,7 @@ extension Node {
             queue[message].recipients[Int(recipient)].tries -= 1
             queue[message].recipients[Int(recipient)].state = .waiting(until: again)
             queue[message].recipients[Int(recipient)].lastReply = reply.description
+            queue[message].recipients[Int(recipient)].delay = delay
         }
         endJob(key, now, &effects)
     }

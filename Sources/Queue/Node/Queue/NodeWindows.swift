@@ -14,6 +14,7 @@ extension Node {
                 ?? router.route(sender: sender, recipient: recipient.address, marks: marks)
             if let opening = router.opening(route: route, after: now.wall) {
                 queue[key].recipients[position].state = .waiting(until: now.instant + (opening - now.wall))
+                queue[key].recipients[position].becomeDue(at: opening)
                 queue[key].awaitsOpening = true
             } else {
                 open.append(position)

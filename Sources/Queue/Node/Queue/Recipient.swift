@@ -20,6 +20,14 @@ struct Recipient: Sendable {
 
     enum Finish: String, Hashable, Sendable { case delivered, failed, expired, cancelled }
 
+    enum Delay: Sendable {
+        case unexpected
+        /// The cause is the recipient's address or mailbox.
+        case recipient
+        /// The mail waits for a configured rate or, as low-priority mail, for any limit.
+        case rate, bulk
+    }
+
     // Ordered to avoid padding: a queue can have a million of these.
     let address: Address
     var tries: UInt32 = 0
@@ -47,6 +55,8 @@ extension Recipient {
         var released = WallTime(milliseconds: 0)
         var keptSince: WallTime?
         var isDeferredByUpstream = false
+        var delay = Delay.unexpected
+        var dueAgain = WallTime(milliseconds: 0)
         var failedUpstreams: [String] = []
     }
 
@@ -73,8 +83,20 @@ extension Recipient {
     /// The last rejection, or the reason why the recipient was postponed.
     var lastReply: String {
         get { exception?.lastReply ?? "" }
-        set { if newValue != lastReply { change { $0.lastReply = newValue } } }
+        set { if newValue != lastReply { change { ($0.lastReply, $0.delay) = (newValue, .unexpected) } } }
     }
+
+    /// What `lastReply` says about Baton's health.
+    var delay: Delay {
+        get { exception?.delay ?? .unexpected }
+        set { if newValue != delay { change { $0.delay = newValue } } }
+    }
+
+    /// When the wait to leave began, for a message with this start.
+    func dueSince(start: WallTime) -> WallTime { exception.map { max(start, $0.released, $0.dueAgain) } ?? start }
+
+    /// Begins the wait to leave anew, at the opening of a delivery window or at a resend.
+    mutating func becomeDue(at time: WallTime) { change { $0.dueAgain = time } }
 
     /// When an upstream first denied relaying to this recipient, or blocked it.
     var accessRefused: Instant? {

@@ -54,10 +54,11 @@ extension Destinations {
         case .opening: baton = "increases the sending rate with each message that it accepts"
         }
         return Problem(
-            .destinationDeferred, severity: .warning,
+            .destinationDeferred, severity: .warning, subject: "queue",
             summary: "\(worst.domain) has been deferring mail for \(duration): \(worst.lastReply)"
                 + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
-            effect: "\(parkedCount) messages wait without delaying other mail; none bounces before its lifetime ends",
+            messages: parkedCount,
+            effect: "messages wait without delaying other mail; none bounces before its lifetime ends",
             baton: baton, you: "list all destinations: baton queue summary --by destination")
     }
 }

@@ -69,7 +69,7 @@ extension Node {
                 "has ejected it for \(trouble.ejectedFor.prefix(3).joined(separator: ", "))\(more); "
                 + (left > 0 ? "tries it again in \(Duration.seconds(left).short)" : "is restoring its share")
         }
-        let isStuck = inRow > 0 && trouble.failureShare > 0.9
+        let isStuck = inRow > 0 && trouble.failureShare > 0.9 && router.monitor.results[lane].isCurrent(at: now.instant)
         return Problem(
             .upstreamFailing, severity: trouble.movedTo.isEmpty && isStuck ? .degraded : .warning, subject: name,
             summary: "\(name) "
@@ -81,7 +81,7 @@ extension Node {
 
     private func effect(of trouble: UpstreamStatus.Trouble?) -> String {
         guard let others = trouble?.movedTo, !others.isEmpty else {
-            return "mail that no other upstream accepts is delayed"
+            return "mail that no other upstream accepts is delayed or bounces"
         }
         return "the mail went to \(others.joined(separator: " and "))"
     }
@@ -94,7 +94,9 @@ extension Node {
         }
         let prefersOthers = hasOthers && !router.monitor.authoritative.has(upstream: lane)
         return Problem(
-            .upstreamRefusing, severity: hasOthers ? .warning : .degraded, subject: name,
+            .upstreamRefusing,
+            severity: hasOthers || !router.monitor.results[lane].isCurrent(at: now.instant) ? .warning : .degraded,
+            subject: name,
             summary: "\(name) rejected the last \(run.failures) transactions", says: run.lastReply?.description,
             effect: effect(of: trouble(of: lane, at: now)),
             baton: (prefersOthers ? "prefers the route's other upstreams, and " : "")
@@ -106,7 +108,9 @@ extension Node {
     func rejectionProblems(_ lane: Int, at now: Now) -> [Problem] {
         let name = outbound.lanes[lane].upstream.name
         let isAuthoritative = router.monitor.authoritative.has(upstream: lane)
-        return router.monitor.rejectedSenders[lane].notable(at: now.instant).prefix(3).map { sender in
+        // `bounces-dropped` reports the null sender.
+        let senders = router.monitor.rejectedSenders[lane].notable(at: now.instant).filter { $0.name != "<>" }
+        return senders.prefix(3).map { sender in
             let reason =
                 switch sender.objection {
                 case .forbiddenContent: "for forbidden content"
@@ -138,7 +142,7 @@ extension Node {
         guard let hold = results.lastHold, isStorm || hasHeldMail && now.instant - hold < .days(1) else { return nil }
         let name = outbound.lanes[lane].upstream.name
         return Problem(
-            .bounceStorm, severity: .degraded, subject: name,
+            .bounceStorm, severity: hasHeldMail ? .degraded : .warning, subject: name,
             summary: isStorm
                 ? "\(name) rejects nearly all mail: \(results.words) results are 5xx replies that do not clearly concern a recipient"
                 : "\(name) rejected nearly all mail for a while, and that mail is still held",

@@ -6,7 +6,10 @@ extension Node {
     func problems(_ counts: QueueStatus, at now: Now) -> [Problem] {
         var problems: [Problem] = []
         for lane in outbound.lanes.indices {
-            problems += upstreamProblems(lane, hasHeldMail: counts.held > 0, at: now)
+            let name = outbound.lanes[lane].upstream.name
+            problems += upstreamProblems(lane, hasHeldMail: counts.held > 0, at: now).map {
+                $0.concerning(upstream: name)
+            }
             if let problem = silenceProblem(lane, counts, at: now) { problems.append(problem) }
         }
         if configuration.upstreams.isEmpty {
@@ -19,7 +22,7 @@ extension Node {
         }
         problems += reputationProblems(at: now) + outageProblems(at: now) + senderProblems(at: now)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
-        problems += [diskProblem, progressProblem(at: now)].compactMap { $0 }
+        problems += [diskProblem, droppedReports.problem(at: now.instant)].compactMap { $0 }
         if storage.disk.isLow {
             problems.append(
                 Problem(

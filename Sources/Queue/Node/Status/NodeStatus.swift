@@ -132,6 +132,7 @@ package struct NodeStatus: Sendable {
     package var diskTotal: ByteCount
     package var problems: [Problem]
     package var counters: NodeCounters
+    package var flow = MailFlow()
 }
 
 /// Monotonic counters since the start of the process.
@@ -163,10 +164,11 @@ package struct NodeCounters: Sendable {
 }
 
 extension Node {
-    /// - Parameter queue: A recent count of the queue. If nil, the whole queue is counted now, in time proportional to
+    /// - Parameter counted: A recent count of the queue. If nil, the whole queue is counted now, in time proportional to
     ///   its length.
-    package mutating func status(at now: Now, queue: QueueStatus? = nil) -> NodeStatus {
-        let queue = queue ?? queueStatus(at: now)
+    package mutating func status(at now: Now, counted: QueueCount? = nil) -> NodeStatus {
+        let count = counted ?? countQueue(at: now)
+        let queue = count.status
         return NodeStatus(
             state: state, isReady: admission(at: now) == nil, time: now.wall, queue: queue,
             recent: RecentTotals(statistics.recent, at: now.instant),
@@ -188,7 +190,7 @@ extension Node {
             replicas: replicasOfNext(now)?.count ?? 0,
             diskFree: storage.disk.free, diskTotal: storage.disk.total,
             problems: problems(queue, at: now),
-            counters: allCounters)
+            counters: allCounters, flow: flow.report(with: count.overdue, limit: timeToLeave, at: now.instant))
     }
 
     private var allCounters: NodeCounters {

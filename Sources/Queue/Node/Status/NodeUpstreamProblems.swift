@@ -7,12 +7,12 @@ extension Node {
         guard !router.monitor.health[lane].isOff else { return [] }
         return [
             circuitProblem(lane, at: now) ?? refusalProblem(lane, at: now) ?? denialProblem(lane, at: now)
-                ?? failureProblem(lane, at: now),
+                ?? failureProblem(lane, at: now) ?? checkProblem(lane, at: now),
             saturationProblem(lane, at: now),
             stormProblem(lane, hasHeldMail: hasHeldMail, at: now),
             budgetProblem(lane) ?? quotaProblem(lane, at: now),
             certificateProblem(lane, at: now),
-        ].compactMap { $0 } + rejectionProblems(lane, at: now)
+        ].compactMap { $0 } + rejectionProblems(lane, at: now) + senderCheckProblems(lane)
     }
 
     private func certificateProblem(_ lane: Int, at now: Now) -> Problem? {
@@ -41,23 +41,26 @@ extension Node {
             since = " for \((now.instant - began).short)"
             next = "in \(max(.zero, probe - now.instant).short)"
         }
-        let others = router.monitor.health.indices.contains { $0 != lane && router.monitor.health[$0].isUsable }
+        let others = hasUsableUpstream(besides: lane)
         let waiting = waits.stalled.count(for: lane)
         let severity: Problem.Severity = others && waiting == 0 ? .warning : .degraded
         let messages = waiting > 0 ? waiting : nil
         let effect =
             waiting > 0
             ? "messages wait for it; none bounces before its lifetime ends"
-            : "its mail uses the other upstreams"
+            : others ? "its mail uses the other upstreams" : "new mail will wait for it"
         switch problem {
         case .unreachable:
+            // Settings that have worked are not the cause.
+            let failure = UpstreamFailure(stage: health.failingStage ?? .mail, text: health.lastFailure ?? "")
+            let mistake = health.lastContact == nil ? outbound.lanes[lane].upstream.likelyMistake(behind: failure) : nil
             return Problem(
                 .upstreamDown, severity: severity, subject: name,
                 summary: "\(name) has been unavailable\(since): \(health.lastFailure ?? "unreachable")",
                 messages: messages,
                 effect: effect,
                 baton: "retries \(next), with at most one connection per second from the whole cluster",
-                you: "see its last replies: baton upstreams show \(name)")
+                you: (mistake.map { "\($0) · " } ?? "") + "see its last replies: baton upstreams show \(name)")
         case .unreachableHere(let working):
             return Problem(
                 .upstreamUnreachableHere, severity: .warning,
@@ -143,7 +146,7 @@ extension Node {
                 + "baton upstreams reset \(name) --at \(provider.shellQuoted)"
         )
         problem.provider = provider
-        return problem
+        return problem.concerning(upstream: name)
     }
 }
 

@@ -18,6 +18,11 @@ package struct Problem: Hashable, Sendable {
         case diskSlow = "disk-slow"
         case diskStalled = "disk-stalled"
         case deliveryStalled = "delivery-stalled"
+        case deliveryLate = "delivery-late"
+        case submissionsDeferred = "submissions-deferred"
+        case bouncesDropped = "bounces-dropped"
+        case feedbackFailing = "feedback-failing"
+        case checkFailed = "check-failed"
         case noneMayFail = "none-may-fail"
         case databaseFailed = "database-failed"
         case storeBehind = "store-behind"
@@ -87,6 +92,8 @@ package struct Problem: Hashable, Sendable {
     package var subject: String?
     /// For an upstream's problem at one mailbox provider, that provider.
     package var provider: String?
+    /// The upstream that the problem concerns, if any.
+    package var upstream: String?
     package var summary: String
     /// The remote server's reply, if the problem has one.
     package var says: String?
@@ -109,5 +116,13 @@ package struct Problem: Hashable, Sendable {
         self.effect = messages.map { "\($0) \(effect)" } ?? effect
         self.baton = baton
         self.you = you
+    }
+}
+
+extension Problem {
+    package func concerning(upstream name: String) -> Problem {
+        var problem = self
+        problem.upstream = name
+        return problem
     }
 }

@@ -71,6 +71,7 @@ package struct QueueStatus: Codable, Hashable, Sendable {
 /// A count of the queue in progress. A long queue is counted over several turns of the event loop.
 package struct QueueCount: Sendable {
     package fileprivate(set) var status = QueueStatus()
+    fileprivate(set) var overdue = OverdueMail()
     fileprivate var oldest: MessageID?
     fileprivate var next = 0
 
@@ -78,10 +79,10 @@ package struct QueueCount: Sendable {
 }
 
 extension Node {
-    func queueStatus(at now: Now) -> QueueStatus {
+    func countQueue(at now: Now) -> QueueCount {
         var whole = QueueCount()
         _ = count(&whole, most: .max, at: now)
-        return whole.status
+        return whole
     }
 
     /// Counts the next `most` slots, and returns true when the count is complete. A queue of up to `most` messages
@@ -90,6 +91,8 @@ extension Node {
         let end = queue.count <= most ? queue.places : min(queue.places, count.next + most)
         let listed = listedJournals(at: now)
         var status = count.status
+        var overdue = count.overdue
+        var survey = OverdueSurvey(of: self, listed: listed, at: now)
         var cancelled = status.cancelled ?? 0
         var oldest: (id: MessageID, key: MessageKey)?
         queue.forEach(in: count.next..<end) { key, message in
@@ -104,6 +107,7 @@ extension Node {
             }
             status.messages += 1
             status.bytes += message.size
+            survey.count(message, of: self, into: &overdue)
             if message.isUncertain { status.uncertain += 1 }
             let state = state(of: message, at: now)
             switch state {
@@ -121,6 +125,7 @@ extension Node {
             if state != .scheduled, oldest.map({ message.id < $0.id }) ?? true { oldest = (message.id, key) }
         }
         status.cancelled = cancelled
+        count.overdue = overdue
         if let oldest, count.oldest.map({ oldest.id < $0 }) ?? true {
             count.oldest = oldest.id
             status.oldest = QueueStatus.Oldest(queue[oldest.key], at: now)

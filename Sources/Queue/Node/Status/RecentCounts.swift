@@ -34,12 +34,6 @@ struct RecentCounts: Sendable {
         return total
     }
 
-    /// Recipients that were delivered or bounced within this time, or up to one slot longer.
-    func finished(within time: Duration, at now: Instant) -> Int {
-        let slots = Int(time.milliseconds / 1000 / RecentCounts.slotSeconds) + 1
-        return total(.sent, slots: slots, at: now) + total(.bounced, slots: slots, at: now)
-    }
-
     /// The rate over the last two complete slots, which is ten seconds.
     func perSecond(_ kind: Kind, at now: Instant) -> Double {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds

@@ -8,8 +8,6 @@ struct Statistics: Sendable {
     var counters = NodeCounters()
     /// The counts of the last five minutes.
     var recent = RecentCounts()
-    /// The start of the current period in which due mail has been waiting without a break.
-    var dueSince: Instant?
     private(set) var results: [ResultKind: UInt64] = [:]
     private(set) var takeovers: [NodeStatus.Takeover] = []
 

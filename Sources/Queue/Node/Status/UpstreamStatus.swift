@@ -90,6 +90,15 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var bounceStorm: String?
     /// For each other upstream, how often mail went there because this one failed or was slow. Nil if none did.
     package var failovers: [String: UInt64]?
+    /// How long ago a check or real mail last showed that the upstream can be used; nil if nothing has.
+    package var testedSeconds: Double?
+    /// What has not been tried since the start or the last change. Nodes of 0.3.0 omit it.
+    package var untested: [String]?
+
+    /// The state in words for people. Scripts rely on `up` for an upstream that nothing has tried.
+    package var stateWord: String {
+        state == .up && untested?.contains("connection") == true ? "untested" : state.rawValue
+    }
 }
 
 extension Node {
@@ -117,7 +126,13 @@ extension Node {
         status.sent = outbound.lanes[lane].totals.sent
         status.deferred = outbound.lanes[lane].totals.deferred
         status.failed = outbound.lanes[lane].totals.bounced
-        status.failure = health.lastFailure
+        status.failure = health.lastFailure ?? checks[lane]?.finding?.failure.description
+        status.testedSeconds = checks[lane]?.passed.map { (now.instant - $0).inSeconds }
+        let tests = [
+            ("connection", status.testedSeconds != nil || status.failure != nil),
+            ("delivery", status.sent > 0),
+        ]
+        status.untested = tests.filter { !$0.1 }.map(\.0)
         status.trouble = trouble(of: lane, at: now)
         status.bounceStorm = stormProblem(lane, hasHeldMail: false, at: now).map { $0.says ?? "" }
         let moves = router.monitor.moves[lane].counts.map { (outbound.lanes[$0.key].upstream.name, $0.value) }
@@ -157,6 +172,7 @@ extension Node {
         let health = router.monitor.health[lane]
         if health.isDisabled { return .disabled }
         if case .down = health.condition { return .down }
+        if checks[lane]?.finding != nil { return .down }
         if health.isRefusing { return .refusing }
         if trouble(of: lane, at: now) != nil || stormProblem(lane, hasHeldMail: false, at: now) != nil {
             return .partial
@@ -231,13 +247,16 @@ extension UpstreamStatus {
         all.spentToday = upstreams.compactMap(\.spentToday).max()
         all.spentThisMonth = upstreams.compactMap(\.spentThisMonth).max()
         all.nextProbeSeconds = upstreams.compactMap(\.nextProbeSeconds).min()
+        all.testedSeconds = upstreams.compactMap(\.testedSeconds).min()
+        all.untested = all.untested?.filter { part in upstreams.allSatisfy { $0.untested?.contains(part) == true } }
         all.state = state(of: upstreams, downAt: all.downAt)
         return all
     }
 
     private static func state(of upstreams: [UpstreamStatus], downAt: [String]) -> State {
         if upstreams.contains(where: { $0.state == .disabled }) { return .disabled }
-        if downAt.count == upstreams.count { return .down }
+        // Once two nodes have failed to log in, the others do not try.
+        if downAt.count >= 2, upstreams.allSatisfy({ $0.state == .down || $0.stateWord == "untested" }) { return .down }
         if upstreams.allSatisfy({ $0.state == .refusing }) { return .refusing }
         if !downAt.isEmpty || upstreams.contains(where: { [.partial, .refusing].contains($0.state) }) {
             return .partial

@@ -122,6 +122,9 @@ package struct RecentResults: Sendable {
 
     package func hasDelivered(since then: Instant) -> Bool { lastDelivery.map { $0 > then } ?? false }
 
+    /// Whether any result is recent enough to say how mail fares now.
+    package func isCurrent(at now: Instant) -> Bool { now - max(last, lastFailure?.at ?? last) < .seconds(50) }
+
     var isRefusing: Bool { run.failures >= RecentResults.refusalsInRow }
 
     package func isFailing(at now: Instant) -> Bool {

@@ -20,6 +20,7 @@ struct Metrics {
         metrics.requests(requests)
         metrics.events(events)
         metrics.queue(status, ownQueue(status, facts, view))
+        metrics.outcome(view)
         metrics.times(status, facts)
         metrics.upstreams(status)
         metrics.cluster(status, facts, view, clocks)
@@ -146,6 +147,22 @@ struct Metrics {
         let oldest = max(0, queue.oldest?.ageSeconds ?? 0)
         sample("baton_queue_oldest_seconds", [("state", "any")], oldest)
         sample("baton_queue_oldest_seconds", [("state", "due")], queue.oldestDueSeconds ?? 0)
+    }
+
+    private mutating func outcome(_ view: StatusAnswer) {
+        guard let outcome = view.outcome, let flow = view.flow?.all else { return }
+        header("baton_accepted_ratio", "gauge", "Fraction of the last minute's submissions that were not deferred.")
+        sample("baton_accepted_ratio", [], outcome.acceptedShare)
+        header("baton_in_time_ratio", "gauge", "Fraction of the last minute's due mail that left in time.")
+        sample("baton_in_time_ratio", [], outcome.inTimeShare)
+        header("baton_recent_messages", "gauge", "The counts behind those two ratios, by outcome.")
+        let counts = [
+            ("accepted", flow.accepted), ("deferred", flow.deferred), ("in_time", flow.inTime), ("late", flow.late),
+            ("waiting", flow.waiting), ("rejected", flow.rejected),
+        ]
+        for (name, count) in counts { sample("baton_recent_messages", [("outcome", name)], Double(count)) }
+        header("baton_delivering", "gauge", "0 while this node delivers no mail although it should, or could not.")
+        sample("baton_delivering", [], outcome.delivery == .stopped ? 0 : 1)
     }
 
     private mutating func times(_ status: NodeStatus, _ facts: NodeFacts) {
@@ -305,9 +322,9 @@ struct Metrics {
             ]
             for (result, count) in results { sample("baton_tls_handshakes_total", [("result", result)], Double(count)) }
         }
-        header("baton_problem", "gauge", "1 for each problem that baton status shows.")
+        header("baton_problem", "gauge", "1 for each problem that baton status shows, also as part of another.")
         // Two problems may share a name (two upstreams down), but a sample must not appear twice.
-        for name in Set(view.problems.map(\.name)).sorted() { sample("baton_problem", [("name", name)], 1) }
+        for name in Set(view.allProblems.map(\.name)).sorted() { sample("baton_problem", [("name", name)], 1) }
         header("baton_build_info", "gauge", "Always 1; the version is the label.")
         sample("baton_build_info", [("version", BatonVersion.current)], 1)
         header("baton_uptime_seconds", "gauge", "Seconds since the process started.")

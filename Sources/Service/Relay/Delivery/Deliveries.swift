@@ -128,12 +128,15 @@ final class Deliveries {
         }
     }
 
-    /// Tests whether the named upstream accepts a connection and the login; nil if there is no such upstream.
-    func examine(_ name: String) async -> Result<UpstreamConnection.Opened, UpstreamFailure>? {
-        guard let route = routes[name] else { return nil }
+    /// Tests whether the named upstream accepts a connection, the login and these senders.
+    func check(_ name: String, senders: [Address], patience: Duration) async -> Result<CheckedSession, UpstreamFailure>
+    {
+        guard let route = routes[name] else {
+            return .failure(.init(stage: .connect, text: "no upstream is named \(name)"))
+        }
         let helo = route.upstream.helo ?? hostname
         let connection = UpstreamConnection(ConnectionID(0), route, self, helo: helo, for: nil)
-        return await connection.examine()
+        return await connection.check(senders, patience: patience)
     }
 
     func transact(_ id: ConnectionID, _ transaction: Transaction) {

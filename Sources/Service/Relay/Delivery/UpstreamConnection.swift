@@ -24,6 +24,9 @@ final class UpstreamConnection {
     private let helo: String
     /// The recipient domain, if the upstream delivers directly to MX hosts.
     private let domain: DirectDomain?
+    private var timeouts: ClientTimeouts
+    /// Nil unless this connection is only a check.
+    private var sendersToCheck: [Address]?
     var directFailure = DirectFailure()
     /// The `sourceAddresses` entry that the node requested. `usedSource` is the entry that the last attempt actually used.
     var requestedSource: String?
@@ -39,7 +42,7 @@ final class UpstreamConnection {
     var failure: UpstreamFailure?
     private var login: ClientExchange?
     private var secret: UpstreamRoute.Secret?
-    /// Set once the connection is ready for mail.
+    /// Describes the last connection that was established.
     private var opened: Opened?
     /// Edits headers for this upstream. Each message gets its own copy of the editor.
     private(set) var headerEditor: HeaderEditor?
@@ -76,6 +79,7 @@ final class UpstreamConnection {
         self.deliveries = deliveries
         self.helo = helo
         self.domain = domain
+        timeouts = route.upstream.timeouts
         session = ClientSession(ClientSession.Configuration(helo: helo))
     }
 
@@ -144,15 +148,21 @@ final class UpstreamConnection {
         deliveries.host.feed(.connectionClosed(id))
     }
 
-    /// Opens a connection, logs in and quits, as a test for `baton doctor`.
-    func examine() async -> Result<Opened, UpstreamFailure> {
+    /// Opens a connection, logs in, names each sender and quits.
+    func check(_ senders: [Address], patience: Duration) async -> Result<CheckedSession, UpstreamFailure> {
+        sendersToCheck = senders
+        for limit in [\ClientTimeouts.connect, \.greeting, \.command] {
+            timeouts[keyPath: limit] = min(timeouts[keyPath: limit], patience)
+        }
         await open()
         defer { connection?.close() }
-        guard isReady, let opened else {
+        // Some servers hang up after they have rejected a sender.
+        guard isReady || session.senderReplies.last?.isPermanent == true, let opened else {
             return .failure(failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached"))
         }
         handle(.quit)
-        return .success(opened)
+        return .success(
+            CheckedSession(remote: opened.remote, tls: opened.tls, facts: opened.facts, replies: session.senderReplies))
     }
 
     /// Tries the upstream's addresses until a connection is ready for mail.
@@ -190,6 +200,8 @@ final class UpstreamConnection {
             default: break
             }
             if isReady || isQuitting { return }
+            // The other addresses have the same account, and every failed login may count towards locking it.
+            if sendersToCheck != nil, failure?.stage == .login || failure?.stage == .mail { return }
         }
     }
 
@@ -204,7 +216,7 @@ final class UpstreamConnection {
         do throws(ConnectionError) {
             opened = try await Connection.connect(
                 to: target.address, from: source?.address, on: deliveries.host.loop,
-                deadline: Clock.instant() + upstream.timeouts.connect)
+                deadline: Clock.instant() + timeouts.connect)
             opened.heedsCancellation = false
             opened.pool = deliveries.pool
             connection = opened
@@ -227,7 +239,7 @@ final class UpstreamConnection {
         session = ClientSession(
             ClientSession.Configuration(
                 helo: helo, tls: mode, pipelining: upstream.pipelining, chunking: upstream.chunking,
-                mechanisms: route.mechanisms))
+                mechanisms: route.mechanisms, sendersToCheck: sendersToCheck ?? []))
         isOver = false
         failure = nil
         dialogue = DialogueRecorder()
@@ -249,18 +261,18 @@ final class UpstreamConnection {
             }
             await readOnce(opened)
         }
-        guard isReady else {
-            opened.close()
-            let text = failure?.text ?? ""
-            failure?.text = "\(target.remote): \(text)"
-            return .failed
-        }
         let facts = ConnectionFacts(
             connect: stood - began, greeting: Clock.instant() - stood,
             certificateExpiry: opened.tls?.peerCertificate?.expiry,
             certificateNotice: opened.tls?.peerCertificate?.notice ?? .zero,
             isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
         self.opened = Opened(remote: target.remote, tls: UpstreamTLS.words(opened.tls), facts: facts)
+        guard isReady else {
+            opened.close()
+            let text = failure?.text ?? ""
+            failure?.text = "\(target.remote): \(text)"
+            return .failed
+        }
         return .ready
     }
 
@@ -269,7 +281,7 @@ final class UpstreamConnection {
         try await connection.startTLS(
             client: client, serverName: target.tls?.serverName ?? route.tls.serverName ?? target.host,
             verify: target.tls?.verification ?? route.tls.verification,
-            deadline: Clock.instant() + route.upstream.timeouts.command)
+            deadline: Clock.instant() + timeouts.command)
     }
 
     /// Watches deadlines until the session ends. Replies are handled in the `whenReadable` callback.
@@ -290,7 +302,7 @@ final class UpstreamConnection {
                 secret = nil
                 deliveries.host.feed(.connectionExpired(id))
             }
-            if watchesSilence, !assigned.isEmpty, connection.isSilent(for: route.upstream.timeouts.connect) {
+            if watchesSilence, !assigned.isEmpty, connection.isSilent(for: timeouts.connect) {
                 watchesSilence = false
                 deliveries.host.feed(.connectionSilent(id))
             }
@@ -394,7 +406,7 @@ final class UpstreamConnection {
         case .authenticate(let mechanism, let challenge): answer(challenge, by: mechanism)
         case .ready: isReady = true
         case .wait(let kind):
-            deadline = route.upstream.timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
+            deadline = timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
         case .finished(let result):
             if let index = index(result.id) { keepDialogue(of: assigned.remove(at: index).transaction, result) }
             if !result.connectionUsable { isEndReported = true }

@@ -107,6 +107,7 @@ package final class FeedbackDesk: Sendable {
         package var event: String
     }
 
+    package let proofs = FeedbackProofs()
     let me: String
     let history: SentHistory
     let mail: HistoryFollower
@@ -179,6 +180,7 @@ package final class FeedbackDesk: Sendable {
         let names = names(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }
+        proofs.sent(to: result.to, by: result.upstream, at: Clock.instant())
         state.withLock { state in
             if state.early == nil {
                 state.index.add(sent, to: result.to, names: names)

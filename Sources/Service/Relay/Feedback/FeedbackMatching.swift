@@ -28,6 +28,7 @@ extension FeedbackDesk {
         var taken = await write(own, batch)
         for part in batch.parts(of: others) { taken.add(await takeWithPeers(part, batch)) }
         count("unmatched", at: upstream, taken.unmatched)
+        if taken.unmatched == events.count { proofs.unmatched(events.map(\.recipient), at: upstream, Clock.instant()) }
         return taken
     }
 

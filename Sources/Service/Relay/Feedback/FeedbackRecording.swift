@@ -102,6 +102,7 @@ extension FeedbackDesk {
         taken.new = reports.count
         for report in reports {
             count(report.record.kind.rawValue, at: batch.upstream)
+            proofs.reported(by: batch.upstream, isDelivery: report.record.kind == .delivered)
             outlets.log(report.record)
             if report.record.kind == .complained { mail.complained(report.record.message, by: report.subject.address) }
             if report.isCertain { outlets.learn(report.lesson) }

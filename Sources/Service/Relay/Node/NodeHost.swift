@@ -83,7 +83,7 @@ package final class NodeHost: @unchecked Sendable {
     var acquainted: [Acquaintance] = []
     var draining: Draining
     private var ticks: DeadlineTimer?
-    private var counted: (queue: QueueStatus, until: Instant)?
+    private var counted: (queue: QueueCount, until: Instant)?
     private(set) var isStopped = false
 
     init(node: consuming Node, loop: Loop, in surroundings: Surroundings) {
@@ -357,18 +357,18 @@ extension NodeHost {
     /// Above 10,000 messages, the queue counts are cached (1 s per 100,000 messages), so that status requests do not slow mail.
     func status() async -> NodeStatus {
         if let counted, counted.until > Clock.instant() {
-            return borrow { $0.status(at: Clock.now(), queue: counted.queue) }
+            return borrow { $0.status(at: Clock.now(), counted: counted.queue) }
         }
         var count = QueueCount()
         while !borrow({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
             // On cancellation, return the partial count without caching it.
             do { try await loop.sleep(until: Clock.instant()) } catch {
-                return borrow { $0.status(at: Clock.now(), queue: count.status) }
+                return borrow { $0.status(at: Clock.now(), counted: count) }
             }
         }
         let (queue, now) = (count.status, Clock.now())
-        if queue.messages > 10_000 { counted = (queue, until: now.instant + .microseconds(10) * queue.messages) }
-        return borrow { $0.status(at: now, queue: queue) }
+        if queue.messages > 10_000 { counted = (count, until: now.instant + .microseconds(10) * queue.messages) }
+        return borrow { $0.status(at: now, counted: count) }
     }
 
     /// Scans the queue over several turns, so that mail and heartbeats are not delayed.

@@ -75,6 +75,7 @@ package final class RelayHandle: @unchecked Sendable {
         inForce = Mutex(parts.configuration)
         lastRead = Mutex(parts.configuration)
         directory = parts.directory
+        pipeline.activity.reportDeferrals { [weak self] in self?.noteDeferral($0) }
     }
 
     package var presentConfiguration: Configuration { inForce.withLock { $0 } }
@@ -98,6 +99,17 @@ package final class RelayHandle: @unchecked Sendable {
         events.add(event, fields)
     }
 
+    private func noteDeferral(_ rejection: Rejection) {
+        loop.post { [host, pipeline] _ in
+            guard !pipeline.isDraining else { return }
+            host.borrow {
+                $0.noteDeferredSubmission(
+                    user: rejection.user, sender: rejection.sender.flatMap { try? Address(path: $0.utf8) },
+                    client: rejection.client, reply: rejection.reason, at: Clock.now())
+            }
+        }
+    }
+
     // MARK: Queries
 
     package func status() async -> NodeStatus {
@@ -115,6 +127,7 @@ package final class RelayHandle: @unchecked Sendable {
         status.problems += await certificateProblems() + secretFileProblems()
         status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
         status.problems += health.problems
+        feedback.proofs.describe(presentConfiguration, in: &status, at: Clock.instant())
         if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = pendingChanges.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
@@ -177,13 +190,23 @@ package final class RelayHandle: @unchecked Sendable {
 
     package var syncTimes: Histogram { disk.syncTimes.withLock { $0 } }
 
-    /// Tests the connection and login to an upstream. On success, describes the remote host and its TLS.
-    package func examine(upstream: String) async -> Result<String, UpstreamFailure> {
-        await onLoopAsync { host in
-            guard let result = await host.deliveries?.examine(upstream) else {
-                return .failure(UpstreamFailure(stage: .connect, text: "no upstream is named \(upstream)"))
+    /// Checks a relay host without sending a message, and tells the node the result.
+    ///
+    /// - Parameter patience: The longest wait for each reply, if that is less than the upstream's own timeouts.
+    package func check(
+        _ upstream: Upstream, patience: Duration
+    ) async -> (result: Result<CheckedSession, UpstreamFailure>, senders: [Address]) {
+        await onLoopAsync { [self] host in
+            let senders = host.borrow { $0.sendersToCheck(at: upstream.name, Clock.now()) }
+            // The upstream sees the tagged sender, if it has one.
+            let tagged = feedback.tags?.sender(of: MessageID(ULID(high: 0, low: 0)), recipient: nil, at: upstream.name)
+            let paths = senders.map { tagged ?? $0.address }
+            let result = await deliveries.check(upstream.name, senders: paths, patience: patience)
+            // Without further checks, a failure would be shown for ever.
+            if presentConfiguration.delivery.checkInterval != nil {
+                host.borrow { $0.record(result, of: upstream, senders: senders, at: Clock.now()) }
             }
-            return result.map { $0.tls.isEmpty ? "\($0.remote), without TLS" : "\($0.remote), \($0.tls)" }
+            return (result, paths)
         }
     }
 
@@ -219,6 +242,7 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Resets an upstream's reputation at a provider on all nodes. Nil means all upstreams, or all providers.
     package func resetTrust(of upstream: String?, at provider: String?) async {
+        if provider == nil { feedback.proofs.forget(upstream) }
         await onLoop { [host] in host.feed(.resetTrust(upstream: upstream, provider: provider)) }
     }
 

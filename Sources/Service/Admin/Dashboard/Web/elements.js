@@ -159,6 +159,12 @@ export function badge(state, tone = STATE_TONES[state] ?? "warn") {
   return element("span", { class: `badge ${tone}` }, state);
 }
 
+/** @param {{state: string, untested?: string[]}} upstream */
+export function upstreamState({ state, untested = [] }) {
+  if (state === "up" && untested.includes("connection")) return badge("untested");
+  return withDetail(badge(state), state === "up" && untested.length > 0 ? `untested: ${untested.join(", ")}` : "");
+}
+
 /**
  * @param {number} fraction
  * @param {string} label

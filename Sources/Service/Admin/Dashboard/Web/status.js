@@ -16,6 +16,7 @@ import { markRegionsStale, refreshRegions } from "./live.js";
  * @property {string} cluster
  * @property {string[]} silent
  * @property {Problem[]} problems
+ * @property {{acceptedShare: number, inTimeShare: number}} outcome
  * @property {QueueStatus} queue
  * @property {{wanted: number, fewest: number, mayFail: number, nodes: number, liveNodes: number}} copies
  * @property {UpstreamStatus[]} upstreams
@@ -28,7 +29,8 @@ import { markRegionsStale, refreshRegions } from "./live.js";
 
 /**
  * @typedef {{name: string, severity: string, summary: string, says?: string, effect: string, baton: string,
- *   you: string, subject?: string, action?: {label: string, path: string, body: object}}} Problem
+ *   you: string, subject?: string, action?: {label: string, path: string, body: object},
+ *   includes?: Problem[]}} Problem
  * @typedef {{messages: number, bytes: number, due: number, sending: number, retrying: number,
  *   waitingForUpstream: number, held: number, scheduled?: number, cancelled?: number, uncertain: number,
  *   oldest?: {id: string, ageSeconds: number, to: string, lastReply: string}}} QueueStatus
@@ -37,7 +39,7 @@ import { markRegionsStale, refreshRegions } from "./live.js";
  * @typedef {{name: string, state: string, share?: number, wantedShare: number, sentPerSecond: number,
  *   connections: number, maximumConnections: number, transientShare: number, permanentShare: number,
  *   medianSeconds?: number, trust: number, blind: boolean, failure?: string, trouble?: Trouble, silentSeconds?: number,
- *   limits: {name: string, limit: number, used: number}[]}} UpstreamStatus
+ *   untested?: string[], limits: {name: string, limit: number, used: number}[]}} UpstreamStatus
  * @typedef {{name: string, state: string, version?: string, upSeconds?: number, silentSeconds?: number,
  *   acceptedPerSecond?: number, sentPerSecond?: number, syncP99Seconds?: number, diskFreeBytes?: number,
  *   diskTotalBytes?: number, clientConnections?: number, seenBy: string[]}} NodeStatus

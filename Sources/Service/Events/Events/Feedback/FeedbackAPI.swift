@@ -98,6 +98,7 @@ package final class FeedbackAPI: HTTPService {
         guard refusals.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
             return .error(429, "too many rejected requests from \(request.client); wait a minute")
         }
+        if status != 404 { desk.proofs.refused(request.body, for: upstream, reason: why, at: Clock.instant()) }
         desk.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
         if refusals.withLock({ $0.refused(request.client, at: Clock.instant()) }) {
             log.log(

@@ -3,7 +3,7 @@
 import { actionButton, posting } from "../actions.js";
 import {
   badge, buttons, columns, element, figures, heading, incompleteWarning, link, messageLink, note, pageURL, properties,
-  section,
+  section, upstreamState,
 } from "../elements.js";
 import { formatDecimal, formatDuration, formatPercent, formatShortCount, formatSize } from "../format.js";
 import { loadTimeline, periodTabs, recentPeriod, timelineSections } from "../history.js";
@@ -13,10 +13,12 @@ import { latestStatus } from "../status.js";
 import { table } from "../table.js";
 
 /** @param {import("../status.js").Problem} problem */
-function problemCard({ name, severity, summary, says, effect, baton, you, action, subject }) {
+function problemCard({ name, severity, summary, says, effect, baton, you, action, subject, includes = [] }) {
+  const mail = includes.filter(part => /^(delivery|submissions)-/.test(part.name));
+  const effects = [effect, ...mail.map(part => `${part.summary}: ${part.effect}`)];
   return element("div", { class: `problem ${severity === "degraded" ? "bad" : "warn"}` },
     element("h3", {}, `${name}: ${summary}`),
-    properties({ "Server reply": says, "Effect": effect, "What Baton does": baton, "What to do": you }),
+    properties({ "Server reply": says, "Effect": effects.join("; "), "What Baton does": baton, "What to do": you }),
     name === "upstream-silent" ? resendButton(subject) : null,
     action ? remedy(name, action, `(${summary})`) : null);
 }
@@ -76,11 +78,13 @@ async function summary() {
   const status = await latestStatus();
   return [
     incompleteWarning(status),
+    note(`In the last minute, ${formatPercent(status.outcome.acceptedShare)} of submissions were accepted, and `,
+      `${formatPercent(status.outcome.inTimeShare)} of due mail left in time.`),
     queueSection(status.queue),
     columns(
       section(heading("Upstreams", link("Router", "#router")), table("upstreams", status.upstreams, [
         { title: "Name", value: row => row.name },
-        { title: "State", value: row => badge(row.state) },
+        { title: "State", value: upstreamState },
         { title: "Share", layout: "number", value: row => formatPercent(row.share) },
       ])),
       section(heading("Nodes", link("Cluster", "#cluster")), table("nodes", status.nodes, [

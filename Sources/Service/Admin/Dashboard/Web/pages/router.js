@@ -3,7 +3,7 @@
 import { actionButton, posting } from "../actions.js";
 import { errorText, get } from "../api.js";
 import {
-  badge, element, heading, incompleteWarning, meter, note, properties, section, warning, withDetail,
+  badge, element, heading, incompleteWarning, meter, note, properties, section, upstreamState, warning, withDetail,
 } from "../elements.js";
 import { formatCount, formatDecimal, formatDuration, formatPercent, formatTime } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
@@ -74,7 +74,7 @@ async function upstreamSections() {
       heading("Upstreams"),
       table("upstreams", upstreams, [
         { title: "Name", value: row => row.name },
-        { title: "State", value: row => badge(row.state) },
+        { title: "State", value: upstreamState },
         { title: "Share", layout: "number", value: row => formatPercent(row.share) },
         { title: "Target", layout: "number", value: row => formatPercent(row.wantedShare) },
         { title: "Reputation", layout: "number", value: row => formatCount(row.trust) },

@@ -1,6 +1,5 @@
 internal import AdminTypes
 internal import DNS
-internal import EventLoop
 internal import Primitives
 
 /// Checks that SPF (RFC 7208) authorizes every node and upstream, because after a takeover mail leaves from another
@@ -12,61 +11,65 @@ extension DomainCheck {
         var term: String
         /// Samples of its addresses.
         var addresses: [IPAddress]
+        /// Whether the addresses are only those on which a relay host listens.
+        var isGuess = false
     }
 
     /// The number of a provider's addresses that are tested.
     private static let samples = 12
-
-    /// The SPF terms that large providers tell customers to include, by the suffix of their relay's host name.
-    private static let knownTerms = [
-        ("amazonaws.com", "include:amazonses.com"), ("sendgrid.net", "include:sendgrid.net"),
-        ("mailgun.org", "include:mailgun.org"), ("postmarkapp.com", "include:spf.mtasv.net"),
-        ("mailjet.com", "include:spf.mailjet.com"), ("mandrillapp.com", "include:spf.mandrillapp.com"),
-        ("brevo.com", "include:spf.brevo.com"), ("sendinblue.com", "include:spf.brevo.com"),
-        ("gmail.com", "include:_spf.google.com"), ("google.com", "include:_spf.google.com"),
-        ("office365.com", "include:spf.protection.outlook.com"), ("outlook.com", "include:spf.protection.outlook.com"),
-    ]
 
     mutating func checkPolicy(of sender: String, _ upstreams: [SendingAnswer.Upstream]) async {
         let records: [String]
         do throws(DNSError) {
             records = try await SenderPolicy.record(of: sender, lookUp)
         } catch {
-            return addFinding(.fail, "spf", "\(error)")
+            return addUnknown("spf", "\(error)")
         }
         var policy = SenderPolicy(lookUp)
         var missing: [Need] = []
         var allowed: [String] = []
         var lookups = 0
-        for need in await needs(of: upstreams) {
-            var refusal: SenderPolicy.Verdict?
-            for address in need.addresses where refusal == nil {
-                let verdict = await policy.check(address, for: sender)
-                lookups = max(lookups, verdict.lookups)
-                if verdict.result == .permanentError || verdict.result == .temporaryError {
-                    return addFinding(
-                        .fail, "spf",
-                        "\(sender): receivers get an error (\(verdict.result.rawValue)): \(verdict.reason)")
+        for upstream in upstreams {
+            let needs = await needs(of: upstream)
+            var refused: [Need] = []
+            for need in needs {
+                var passes = true
+                for address in need.addresses where passes {
+                    let verdict = await policy.check(address, for: sender)
+                    lookups = max(lookups, verdict.lookups)
+                    if verdict.result == .temporaryError { return addUnknown("spf", "\(sender): \(verdict.reason)") }
+                    if verdict.result == .permanentError {
+                        passesSPF[upstream.name] = false
+                        return addCertainFailure(
+                            "spf", "\(sender): receivers get an error (permerror): \(verdict.reason)")
+                    }
+                    passes = verdict.result == .pass
                 }
-                if verdict.result != .pass { refusal = verdict }
+                if !passes { refused.append(need) } else if !allowed.contains(need.who) { allowed.append(need.who) }
             }
-            if refusal == nil { allowed.append(need.who) } else { missing.append(need) }
+            if !needs.isEmpty, !refused.contains(where: \.isGuess) { passesSPF[upstream.name] = refused.isEmpty }
+            missing += refused.filter { need in !missing.contains { $0.who == need.who && $0.term == need.term } }
         }
         if let everybody = IPAddress("192.0.2.1"), await policy.check(everybody, for: sender).result == .pass {
             addFinding(
                 .fail, "spf", "\(sender) authorizes every host on the internet: end its record with ~all or -all")
         }
         if !missing.isEmpty {
-            let value = SPFText.adding(missing.map(\.term), to: records.first)
-            addFinding(
-                .fail, "spf",
-                "\(sender) does not authorize \(listed(missing.map(\.who))): receivers may reject mail sent from there. Publish:",
-                publish: .init(name: sender, value: value))
+            let record = ZoneRecord(name: sender, value: SPFText.adding(missing.map(\.term), to: records.first))
+            let text = "\(sender) does not authorize \(missing.map(\.who).listed())"
+            if missing.allSatisfy(\.isGuess) {
+                addUnknown(
+                    "spf", "\(text), but mail may leave it from other addresses: set spf for the upstream, or publish:",
+                    publish: record)
+            } else {
+                addCertainFailure(
+                    "spf", "\(text): receivers may reject mail sent from there. Publish:", publish: record)
+            }
         } else if !allowed.isEmpty {
             let count = "\(lookups) of \(SenderPolicy.maximumLookups) lookups"
             addFinding(
                 lookups > SenderPolicy.maximumLookups - 2 ? .warn : .pass, "spf",
-                "\(sender) authorizes \(listed(allowed)), using \(count)")
+                "\(sender) authorizes \(allowed.listed()), using \(count)")
         } else if records.isEmpty {
             addFinding(
                 .fail, "spf",
@@ -74,32 +77,19 @@ extension DomainCheck {
         }
     }
 
-    private mutating func needs(of upstreams: [SendingAnswer.Upstream]) async -> [Need] {
+    private mutating func needs(of upstream: SendingAnswer.Upstream) async -> [Need] {
+        if upstream.addresses.isEmpty { return sending.nodes.flatMap { ownNeeds(of: $0) } }
+        if upstream.spfTerms.isEmpty { return await guessedNeeds(of: upstream) }
         var needs: [Need] = []
-        if upstreams.contains(where: \.addresses.isEmpty) {
-            for node in sending.nodes { needs += ownNeeds(of: node) }
-        }
-        for upstream in upstreams where !upstream.addresses.isEmpty {
-            let hosts = upstream.addresses.compactMap { SocketAddress.splitHostPort($0)?.host.lowercased() }
-            let terms = DomainCheck.spfTerms(of: upstream)
-            for term in terms {
-                let addresses = await samples(of: term)
-                if addresses.isEmpty {
-                    addFinding(.warn, "spf", "\(upstream.name): \(term) resolves to no address, so it was not checked")
-                } else {
-                    needs.append(Need(who: upstream.name, term: term, addresses: addresses))
-                }
+        for term in upstream.spfTerms {
+            let addresses = await samples(of: term)
+            if addresses.isEmpty {
+                addUnknown("spf", "\(upstream.name): \(term) resolves to no address")
+            } else {
+                needs.append(Need(who: upstream.name, term: term, addresses: addresses))
             }
-            if terms.isEmpty { needs += await guessedNeeds(of: upstream, hosts) }
         }
         return needs
-    }
-
-    /// The SPF terms that authorize a relay host; empty if they are unknown.
-    static func spfTerms(of upstream: SendingAnswer.Upstream) -> [String] {
-        let hosts = upstream.addresses.compactMap { SocketAddress.splitHostPort($0)?.host.lowercased() }
-        let known = knownTerms.first { known in hosts.contains { $0.hasSuffix(known.0) } }
-        return upstream.spf.isEmpty ? known.map { [$0.1] } ?? [] : upstream.spf
     }
 
     /// The SPF terms that a node needs in order to deliver directly to MX hosts.
@@ -116,9 +106,9 @@ extension DomainCheck {
     }
 
     /// The SPF terms for a relay host of an unknown provider, assuming that it sends from the addresses that it listens on.
-    private mutating func guessedNeeds(of upstream: SendingAnswer.Upstream, _ hosts: [String]) async -> [Need] {
+    private mutating func guessedNeeds(of upstream: SendingAnswer.Upstream) async -> [Need] {
         var addresses: [IPAddress] = []
-        for host in hosts {
+        for host in upstream.hosts {
             if let address = IPAddress(host) {
                 addresses.append(address)
             } else {
@@ -133,7 +123,9 @@ extension DomainCheck {
                     + "spf: [\"ip4:203.0.113.7\"]")
             return []
         }
-        return visible.map { Need(who: "\(upstream.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0]) }
+        return visible.map {
+            Need(who: "\(upstream.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0], isGuess: true)
+        }
     }
 
     /// Returns sample addresses that an SPF term allows, one from each range.
@@ -165,13 +157,13 @@ extension DomainCheck {
     }
 }
 
-enum SPFText {
+package enum SPFText {
     static func term(for address: IPAddress) -> String {
         if case .v4 = address { "ip4:\(address)" } else { "ip6:\(address)" }
     }
 
     /// Inserts terms before the record's `all` or `redirect=`. Without a record, it starts a new one.
-    static func adding(_ terms: [String], to record: String?) -> String {
+    package static func adding(_ terms: [String], to record: String?) -> String {
         var words = (record ?? "v=spf1 ~all").split(separator: " ").map(String.init)
         let end = words.firstIndex { word in
             let word = word.lowercased()

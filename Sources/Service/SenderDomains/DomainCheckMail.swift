@@ -1,10 +1,11 @@
 internal import DNS
+internal import Primitives
 internal import SMTP
 
 /// Checks the records for incoming mail (replies and bounces): MX, MTA-STS and TLS-RPT.
 extension DomainCheck {
     mutating func checkExchanges() async {
-        var domains = senders.map(\.domain).filter { $0 != domain }
+        var domains = Set(sending.nodes.flatMap(\.upstreams).map(senderDomain)).subtracting([domain]).sorted()
         domains.insert(domain, at: 0)
         for place in domains { await checkExchanges(of: place, isSender: place != domain) }
     }
@@ -34,12 +35,12 @@ extension DomainCheck {
                 if try await lookUp(host, .aaaa).addresses.isEmpty { lost.append(host) }
             }
             if lost.isEmpty {
-                addFinding(.pass, "mx", "\(place) receives mail at \(listed(hosts))")
+                addFinding(.pass, "mx", "\(place) receives mail at \(hosts.listed())")
             } else {
-                addFinding(lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(listed(lost)) has no address")
+                addFinding(lost.count == hosts.count ? .fail : .warn, "mx", "\(place): \(lost.listed()) has no address")
             }
         } catch {
-            addFinding(.fail, "mx", "\(error)")
+            addUnknown("mx", "\(error)")
         }
     }
 
@@ -82,12 +83,13 @@ extension DomainCheck {
                     .fail, "mta-sts",
                     "\(host) has no address, so senders cannot fetch the policy; it must serve the policy over HTTPS")
             }
-            switch await fetch(address) {
+            switch await fetch?(address) {
+            case nil: break
             case .failure(let failure): addFinding(.fail, "mta-sts", "senders cannot fetch the policy: \(failure.text)")
             case .success(let policy): await checkPolicy(policy, id: id)
             }
         } catch {
-            addFinding(.fail, "mta-sts", "\(error)")
+            addUnknown("mta-sts", "\(error)")
         }
     }
 
@@ -101,7 +103,7 @@ extension DomainCheck {
                 ? "senders will not deliver there" : "once it is enforced, senders will not deliver there"
             addFinding(
                 policy.mode == .enforce ? .fail : .warn, "mta-sts",
-                "the policy does not list \(listed(others)): \(effect)")
+                "the policy does not list \(others.listed()): \(effect)")
         } else if policy.mode == .enforce {
             addFinding(.pass, "mta-sts", "published and enforced, id \(id)")
         } else {

@@ -1,23 +1,26 @@
-internal import AdminTypes
-internal import DNS
-internal import Primitives
-internal import Relay
-internal import SMTP
+package import AdminTypes
+package import DNS
+package import Primitives
+package import Relay
+package import SMTP
 
 /// Checks a domain's DNS records as receiving servers will, given the addresses and keys that the cluster sends with.
-struct DomainCheck {
+package struct DomainCheck {
     /// The domain to check, in lower case.
     let domain: String
     let sending: SendingAnswer
     let lookUp: SenderPolicy.LookUp
-    /// Fetches the domain's MTA-STS policy from the web server at an address.
-    let fetch: FetchPolicy
-    private(set) var lines: [DomainAnswer.Line] = []
+    /// Fetches the domain's MTA-STS policy from the web server at an address. Nil leaves it unchecked.
+    let fetch: FetchPolicy?
+    package private(set) var lines: [DomainAnswer.Line] = []
+    /// Whether SPF passes, by upstream, and whether each key's signatures verify. What is unknown has no entry.
+    var passesSPF: [String: Bool] = [:]
+    private var verifies: [SendingAnswer.Key: Bool] = [:]
 
-    typealias FetchPolicy = (IPAddress) async -> Result<STSPolicy, STSPolicyFile.Failure>
+    package typealias FetchPolicy = (IPAddress) async -> Result<STSPolicy, STSPolicyFile.Failure>
 
-    init(
-        _ domain: String, _ sending: SendingAnswer, fetch: @escaping FetchPolicy,
+    package init(
+        _ domain: String, _ sending: SendingAnswer, fetch: FetchPolicy? = nil,
         lookUp: @escaping SenderPolicy.LookUp
     ) {
         self.fetch = fetch
@@ -26,13 +29,30 @@ struct DomainCheck {
         self.lookUp = lookUp
     }
 
-    mutating func run() async -> DomainAnswer {
-        await checkKeys()
-        for sender in senders { await checkPolicy(of: sender.domain, sender.upstreams) }
-        await checkAlignment()
+    package mutating func run() async -> DomainAnswer {
+        await checkAuthentication()
         await checkExchanges()
         await checkTransport()
         return DomainAnswer(domain: domain, lines: lines, silent: sending.silent)
+    }
+
+    /// Checks DKIM, SPF and DMARC, which decide whether the domain's own mail is accepted.
+    package mutating func checkAuthentication() async {
+        await checkKeys()
+        for sender in senders { await checkPolicy(of: sender.domain, sender.upstreams) }
+        for upstream in upstreams where upstream.replacesSender {
+            addFinding(
+                .pass, "spf", "\(upstream.name) replaces the envelope sender, so SPF is set up at that provider")
+        }
+        await checkAlignment()
+    }
+
+    mutating func addUnknown(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
+        lines.append(.init(check: check, result: .warn, text: "unknown: " + text, record: record, unknown: true))
+    }
+
+    mutating func addCertainFailure(_ check: String, _ text: String, publish record: ZoneRecord? = nil) {
+        lines.append(.init(check: check, result: .fail, text: text, record: record, certain: true))
     }
 
     mutating func addFinding(
@@ -41,7 +61,7 @@ struct DomainCheck {
         lines.append(.init(check: check, result: result, text: text, record: record))
     }
 
-    /// Returns the TXT records at `name` that start with `beginning`. If the lookup fails, it records a failed check
+    /// Returns the TXT records at `name` that start with `beginning`. If the lookup fails, it records an unknown result
     /// and returns nil.
     mutating func texts(at name: String, _ check: String, beginning: String) async -> [String]? {
         do throws(DNSError) {
@@ -50,21 +70,29 @@ struct DomainCheck {
                 $0.lowercased().hasPrefix(beginning.lowercased())
             }
         } catch {
-            addFinding(.fail, check, "\(error)")
+            addUnknown(check, "\(error)")
             return nil
         }
     }
 
-    /// The upstreams, grouped by the domain of their MAIL FROM address, which is the domain that SPF checks.
-    var senders: [(domain: String, upstreams: [SendingAnswer.Upstream])] {
+    private var upstreams: [SendingAnswer.Upstream] {
+        var names: Set<String> = []
+        return sending.nodes.flatMap(\.upstreams).filter { names.insert($0.name).inserted }
+    }
+
+    /// The domain of Baton's MAIL FROM address at this upstream.
+    func senderDomain(at upstream: SendingAnswer.Upstream) -> String {
+        upstream.envelopeSender?.split(atLast: "@")?.after.lowercased() ?? domain
+    }
+
+    /// The upstreams that keep the MAIL FROM address, grouped by its domain, which is the domain that SPF checks.
+    private var senders: [(domain: String, upstreams: [SendingAnswer.Upstream])] {
         var result: [(domain: String, upstreams: [SendingAnswer.Upstream])] = []
-        for upstream in sending.nodes.flatMap(\.upstreams) {
-            let sender = upstream.envelopeSender?.split(atLast: "@")?.after.lowercased() ?? domain
+        for upstream in upstreams where !upstream.replacesSender {
+            let sender = senderDomain(at: upstream)
             let index = result.firstIndex { $0.domain == sender } ?? result.count
             if index == result.count { result.append((sender, [])) }
-            if !result[index].upstreams.contains(where: { $0.name == upstream.name }) {
-                result[index].upstreams.append(upstream)
-            }
+            result[index].upstreams.append(upstream)
         }
         return result
     }
@@ -86,7 +114,7 @@ struct DomainCheck {
             if !lacking.isEmpty {
                 addFinding(
                     .fail, "dkim",
-                    "\(listed(lacking)) \(lacking.count == 1 ? "lacks" : "lack") the key \(key.selector): mail accepted there "
+                    "\(lacking.listed()) \(lacking.count == 1 ? "lacks" : "lack") the key \(key.selector): mail accepted there "
                         + "is not signed with it. Use the same dkim setting on every node")
             }
             await check(key)
@@ -97,15 +125,16 @@ struct DomainCheck {
         let record = ZoneRecord(name: key.record, value: key.text)
         let answer: DNSAnswer
         do throws(DNSError) { answer = try await lookUp(key.record, .txt) } catch {
-            return addFinding(.fail, "dkim", "\(error)")
+            return addUnknown("dkim", "\(error)")
         }
+        verifies[key] = false
         switch KeyRecord(text: key.text).publication(among: answer.texts) {
         case .missing:
             let effect = isPending ? "Baton signs with it once it is" : "its signatures fail"
-            addFinding(.fail, "dkim", "the key \(key.selector) is not published: \(effect). Publish:", publish: record)
+            addCertainFailure("dkim", "the key \(key.selector) is not published: \(effect). Publish:", publish: record)
         case .revoked:
-            addFinding(.fail, "dkim", "the key \(key.selector) is revoked in the DNS (p= is empty): use a new selector")
-        case .wrong(let reason): addFinding(.fail, "dkim", "\(key.record) \(reason). Publish instead:", publish: record)
+            addCertainFailure("dkim", "the key \(key.selector) is revoked in the DNS (p= is empty): use a new selector")
+        case .wrong(let reason): addCertainFailure("dkim", "\(key.record) \(reason). Publish instead:", publish: record)
         case .testing:
             addFinding(
                 .warn, "dkim", "\(key.record) has t=y (test mode): receivers treat the mail as unsigned. Remove the tag"
@@ -114,6 +143,7 @@ struct DomainCheck {
             addFinding(
                 .warn, "dkim", "the key \(key.selector) is published, and signs as soon as a node finds it in the DNS")
         case .published:
+            verifies[key] = true
             let type = TagList(key.text)["k"] ?? "rsa"
             addFinding(.pass, "dkim", "the key \(key.selector) (\(type)) is published and matches the signing key")
         }
@@ -140,29 +170,53 @@ struct DomainCheck {
         func isAligned(_ other: String, _ tag: String) -> Bool {
             tags[tag] == "s" ? other == domain : other == organization || other.hasSuffix("." + organization)
         }
-        let signs = sending.nodes.flatMap(\.keys).contains { isAligned($0.domain, "adkim") }
-        let unaligned = senders.filter { !isAligned($0.domain, "aspf") }
+        let keys = sending.nodes.flatMap(\.keys).filter { isAligned($0.domain, "adkim") }.map { verifies[$0] }
+        let byDKIM: Bool? = keys.contains(true) ? true : keys.contains(nil) ? nil : false
         let found = "\(policy == "none" ? "p=none (monitoring only)" : "p=\(policy)") at _dmarc.\(place)"
-        let names = listed(unaligned.flatMap(\.upstreams).map(\.name))
-        switch (signs, unaligned.isEmpty) {
-        case (true, true):
-            addFinding(
-                .pass, "dmarc",
-                "\(found); both the DKIM signature and the envelope sender are aligned with the From domain")
-        case (true, false):
-            addFinding(
-                .pass, "dmarc",
-                "\(found); mail through \(names) passes by DKIM only, because its envelope sender is in \(listed(unaligned.map(\.domain)))"
-            )
-        case (false, true):
+        let outcomes = Dictionary(grouping: upstreams) { upstream in
+            let isSenderAligned = !upstream.replacesSender && isAligned(senderDomain(at: upstream), "aspf")
+            return Alignment(
+                byDKIM: byDKIM, bySPF: isSenderAligned ? passesSPF[upstream.name] : false,
+                isRelayed: !upstream.addresses.isEmpty)
+        }
+        for outcome in Alignment.allCases {
+            guard let names = outcomes[outcome]?.map(\.name).listed() else { continue }
+            report(outcome, of: "\(found); mail through \(names)", isEnforced: policy != "none")
+        }
+    }
+
+    /// How DMARC ends for the mail through one upstream.
+    private enum Alignment: CaseIterable {
+        case fails, dependsOnProvider, unknown, onlySPF, dkim, both
+
+        init(byDKIM: Bool?, bySPF: Bool?, isRelayed: Bool) {
+            switch (byDKIM, bySPF) {
+            case (true, true): self = .both
+            case (true, _): self = .dkim
+            case (false, true): self = .onlySPF
+            case (false, false): self = isRelayed ? .dependsOnProvider : .fails
+            default: self = .unknown
+            }
+        }
+    }
+
+    private mutating func report(_ outcome: Alignment, of mail: String, isEnforced: Bool) {
+        switch outcome {
+        case .both: addFinding(.pass, "dmarc", "\(mail) passes: both DKIM and SPF are aligned with the From domain")
+        case .dkim: addFinding(.pass, "dmarc", "\(mail) passes by DKIM")
+        case .onlySPF:
             addFinding(
                 .warn, "dmarc",
-                "\(found); without a DKIM signature for \(domain), DMARC relies on SPF alone and forwarded mail fails")
-        case (false, false):
-            addFinding(
-                policy == "none" ? .warn : .fail, "dmarc",
-                "\(found); mail through \(names) fails DMARC: neither a DKIM signature nor the envelope sender is aligned with \(domain)"
-            )
+                "\(mail) has no valid signature by Baton, so it relies on SPF alone and fails if forwarded")
+        case .unknown: addUnknown("dmarc", "\(mail) depends on a check above that could not be completed")
+        case .dependsOnProvider:
+            addUnknown(
+                "dmarc",
+                "\(mail) fails DMARC unless that provider signs for \(domain) or uses an envelope sender in it. "
+                    + "Verify the domain there, or publish a key of Baton's: baton domain add \(domain)")
+        case .fails:
+            let text = "\(mail) fails DMARC: neither DKIM nor SPF passes for \(domain)"
+            if isEnforced { addCertainFailure("dmarc", text) } else { addFinding(.warn, "dmarc", text) }
         }
     }
 

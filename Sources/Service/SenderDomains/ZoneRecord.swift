@@ -1,17 +1,19 @@
 /// A DNS record for the operator to publish.
-struct ZoneRecord: Codable, Equatable, Sendable {
-    var name: String
-    var type = "TXT"
-    var value: String
+package struct ZoneRecord: Codable, Equatable, Sendable {
+    package var name: String
+    package var type = "TXT"
+    package var value: String
+
+    package init(name: String, value: String) { (self.name, self.value) = (name, value) }
 
     /// The DMARC record to start with.
-    static func monitoringPolicy(for domain: String) -> ZoneRecord {
+    package static func monitoringPolicy(for domain: String) -> ZoneRecord {
         ZoneRecord(name: "_dmarc.\(domain)", value: "v=DMARC1; p=none; rua=mailto:postmaster@\(domain)")
     }
 
     /// The record in zone file syntax. Long text is split into strings of at most 255 bytes (RFC 1035 §3.3.14), which
     /// receivers join.
-    var zoneLine: String {
+    package var zoneLine: String {
         var strings: [String] = []
         var rest = value.utf8[...]
         while !rest.isEmpty {
@@ -22,7 +24,7 @@ struct ZoneRecord: Codable, Equatable, Sendable {
     }
 
     /// The record in zone file syntax, followed by instructions for a DNS provider's web form.
-    var instructions: String {
+    package var instructions: String {
         "\(zoneLine)\n\nIn a DNS provider's web form, enter the name \(name), the type \(type), and the value\n\(value)\n"
     }
 

@@ -1,0 +1,71 @@
+internal import Node
+
+/// Describes mail that suffers. These problems stand alone only if no other explains them (`ProblemFolding.swift`).
+struct OutcomeProblems {
+    private static let sendersListed = 5
+    private static let unexplained = "knows of no cause; keeps trying deferred mail until its lifetime ends"
+
+    let outcome: OutcomeAnswer
+    let flow: MailFlow
+
+    var problems: [ProblemAnswer] { (delivery + acceptance).map { ProblemAnswer($0, nodes: []) } }
+
+    private var delivery: [Problem] {
+        if outcome.delivery == .normal { return [] }
+        if outcome.delivery == .stopped {
+            return [delay(.deliveryStalled, "queue", "no mail is being delivered", flow.all)]
+        }
+        func summary(_ counts: FlowCounts, _ whose: String) -> String {
+            "\(counts.inTime) of \(counts.due) message\(counts.due == 1 ? "" : "s")\(whose) left in time"
+        }
+        if outcome.delayedSenders.isEmpty || flow.all.isDelayed(below: OutcomeAnswer.healthyShare) && !concernsOneSender
+        {
+            return [delay(.deliveryLate, "queue", summary(flow.all, ""), flow.all)]
+        }
+        return senders(outcome.delayedSenders).map { delay(.deliveryLate, $0, summary($1, " from \($0)"), $1) }
+    }
+
+    private var acceptance: [Problem] {
+        if flow.all.isDeferred(below: OutcomeAnswer.healthyShare) { return [deferral("clients", flow.all)] }
+        return senders(outcome.deferredSenders).map(deferral)
+    }
+
+    /// Whether all the mail that suffers is from one of several senders.
+    private var concernsOneSender: Bool {
+        flow.senders.count > 1 && senders(outcome.delayedSenders).contains { $1.suffering == flow.all.suffering }
+    }
+
+    private func senders(_ names: [String]) -> [(String, FlowCounts)] {
+        names.prefix(Self.sendersListed).compactMap { name in flow.senders[name].map { (name, $0) } }
+    }
+
+    private func delay(_ kind: Problem.Kind, _ subject: String, _ summary: String, _ counts: FlowCounts) -> Problem {
+        var effects: [String] = []
+        var advice: [String] = []
+        if counts.waiting > 0 {
+            effects.append(counts.waiting == 1 ? "1 message is overdue" : "\(counts.waiting) messages are overdue")
+            advice.append("see what they wait for: baton queue summary --by reply")
+        }
+        if counts.rejected > 0 {
+            effects.append("\(counts.rejected) rejected in the last minute")
+            advice.append("see the rejections: baton find --state bounced")
+        }
+        let reason = counts.reasons.commonest
+        advice.append(reason?.upstream.map { "baton upstreams show \($0)" } ?? "baton upstreams")
+        var problem = Problem(
+            kind, severity: .degraded, subject: subject, summary: summary, says: reason?.text,
+            effect: effects.isEmpty ? "new mail will wait" : effects.joined(separator: "; "), baton: Self.unexplained,
+            you: advice.joined(separator: " · "))
+        problem.upstream = reason?.upstream
+        return problem
+    }
+
+    private func deferral(_ subject: String, _ counts: FlowCounts) -> Problem {
+        Problem(
+            .submissionsDeferred, severity: .degraded, subject: subject,
+            summary: "\(counts.deferred) of \(counts.accepted + counts.deferred) submissions from \(subject) were "
+                + "deferred in the last minute",
+            says: counts.deferrals.commonest?.text, effect: "that mail is lost unless the application sends it again",
+            baton: "knows of no lasting cause", you: "see who was deferred, and why: baton find --state refused")
+    }
+}

@@ -1,0 +1,25 @@
+internal import Primitives
+package import SMTP
+
+extension Upstream {
+    /// Advice on the setting that most often causes this failure; nil if none does.
+    package func likelyMistake(behind failure: UpstreamFailure) -> String? {
+        // These words are OpenSSL's and Baton's own, not the upstream's.
+        func says(_ words: String) -> Bool { failure.reply == nil && failure.text.contains(bytes: words) }
+        guard kind == .smtp else { return nil }
+        switch failure.stage {
+        case .connect where implicitTLS && (says("wrong version number") || says("packet length too long")):
+            return "this port does not begin with TLS: remove implicitTls, or use port 465"
+        case .connect where says("certificate"), .startTLS where says("certificate"):
+            return "check the certificate: address must have its name, and a private authority needs caFile"
+        case .connect where says("timed out") && addresses.allSatisfy { $0.hasSuffix(":25") }:
+            return "many networks block port 25: check the firewall, or use port 587"
+        case .connect: return "check the host and port in address, and the firewall"
+        case .greeting where !implicitTLS && (says("timed out") || says("connection lost")):
+            return "if this port begins with TLS, as 465 does, set implicitTls: true"
+        case .startTLS where says("offer"): return "use a port with STARTTLS, usually 587"
+        case .login: return "check the user, its password or token, and that the account may use SMTP"
+        default: return nil
+        }
+    }
+}

@@ -1,0 +1,60 @@
+internal import AdminTypes
+internal import Configuration
+internal import DNS
+internal import Node
+internal import Primitives
+internal import Relay
+internal import SMTP
+internal import SenderDomains
+
+/// Checks SPF, DKIM and DMARC of one domain that this node sends for.
+struct DomainExamination: Sendable {
+    /// RFC 2606 and RFC 6762. Only a private name server can have their records.
+    private static let reserved = "test example invalid localhost local example.com example.net example.org".split(
+        bytes: " ")
+
+    let domain: String
+    /// SPF concerns only envelope senders, and DMARC only `From` addresses. `dkim-unpublished` covers the managed keys.
+    private var checks: Set<String> = []
+
+    /// The domains of the usual senders, and of the keys in the configuration.
+    static func all(of relay: RelayHandle) async -> [DomainExamination] {
+        let configuration = relay.presentConfiguration
+        var checks: [String: Set<String>] = [:]
+        for key in configuration.domainKeys.all { checks[key.domain] = ["dkim"] }
+        for sender in await relay.read({ $0.usualSenders(at: $1) }) {
+            checks[sender.address.withASCIIDomain.domainKey, default: []].formUnion(
+                sender.isAuthor ? ["spf", "dmarc"] : ["spf"])
+        }
+        let isPublicDNS = configuration.dns.settings.servers.isEmpty
+        return checks.filter { domain, _ in
+            isDomainName(domain) && domain.contains(bytes: ".")
+                && !(isPublicDNS && reserved.contains { ("." + domain).hasSuffix("." + $0) })
+        }.map { DomainExamination(domain: $0, checks: $1) }
+    }
+
+    /// The worst finding. What may be right after all, such as a missing policy, is only a warning.
+    func line(of relay: RelayHandle) async -> ExaminationAnswer.Line {
+        let sending = SendingAnswer(nodes: await relay.sending(of: domain).map { [$0] } ?? [], silent: [])
+        let settings = DNSSettings(servers: relay.presentConfiguration.dns.settings.servers)
+        let lines: [DomainAnswer.Line]
+        do {
+            lines = try await DNSResolver.temporary(settings) { resolver, _ in
+                var check = DomainCheck(
+                    domain, sending,
+                    lookUp: { (name, type) async throws(DNSError) in try await resolver.lookUp(name, type) })
+                await check.checkAuthentication()
+                return check.lines.filter { checks.contains($0.check) }
+            }
+        } catch {
+            return relay.line(.warn, "domain", "\(domain): unknown: \(error)")
+        }
+        guard let worst = lines.last(where: { $0.certain == true }) ?? lines.last(where: { $0.result != .pass }) else {
+            return relay.line(.pass, "domain", "\(domain) passes \(checks.sorted().map { $0.uppercased() }.listed())")
+        }
+        let record = worst.record == nil ? "" : " the record from baton domain check \(domain)"
+        return relay.line(
+            worst.certain == true ? .fail : .warn, "domain",
+            "\(worst.check.uppercased()) of \(domain): \(worst.text)\(record)")
+    }
+}

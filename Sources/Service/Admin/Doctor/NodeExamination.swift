@@ -1,0 +1,121 @@
+internal import AdminTypes
+internal import Configuration
+internal import Node
+internal import Primitives
+internal import Relay
+internal import Routing
+internal import SMTP
+
+/// One node's part of `baton doctor`.
+extension RelayHandle {
+    typealias Line = ExaminationAnswer.Line
+
+    /// Leaves time for a second address within `PeerTimeout.examination`.
+    private static let doctorsPatience = Duration.seconds(7)
+
+    func examine() async -> [Line] {
+        let status = await RelaySource(relay: self).status()
+        let machine = MachineExamination(
+            presentConfiguration, syncTimes: syncTimes, status: status, certificates: await certificates())
+        return await peerLines() + machine.lines() + nameLines() + sessionLines() + mailLines(status) + spoolLines()
+    }
+
+    func line(_ result: ExaminationAnswer.Result, _ check: String, _ text: String) -> Line {
+        Line(configuration.node.name, result, check, text)
+    }
+
+    /// - Parameter onlyStrangers: Omits the nodes of the cluster, for which `status` has problems of its own.
+    func peerLines(onlyStrangers: Bool = false) async -> [Line] {
+        await peers().connections.filter { !onlyStrangers || $0.id == nil }.map { peer in
+            line(
+                peer.isReached && peer.isHeard ? .pass : .fail, "peer",
+                PeerWords(peer, from: configuration.node.name).text)
+        }
+    }
+
+    func nameLines() async -> [Line] {
+        switch await examineNames() {
+        case nil: []
+        case .success(let words): [line(.pass, "mx", words)]
+        case .failure(let failure): [line(.fail, "mx", "direct delivery cannot work: \(failure.text)")]
+        }
+    }
+
+    func spoolLines() async -> [Line] {
+        let ports = await smtpAddresses().compactMap(\.port)
+        return await onThread { SpoolExamination().result(listening: ports) }.map { [line($0.0, "sendmail", $0.1)] }
+            ?? []
+    }
+
+    /// What only real mail can show.
+    private func mailLines(_ status: NodeStatus) -> [Line] {
+        let feedback = presentConfiguration.upstreams.filter { $0.feedback != nil }.map(\.name).map { name in
+            let problem = status.problems.first {
+                [.feedbackFailing, .upstreamSilent].contains($0.kind) && $0.subject == name
+            }
+            if let problem {
+                return line(problem.kind == .feedbackFailing ? .fail : .warn, "feedback", problem.summary)
+            }
+            return status.upstreams.contains { $0.name == name && $0.untested?.contains("feedback") == true }
+                ? line(.warn, "feedback", "\(name): untested, because no report on this node's mail has arrived yet")
+                : line(.pass, "feedback", "\(name): its reports arrive and match")
+        }
+        let dropped = status.problems.filter { $0.kind == .bouncesDropped }
+        return feedback + dropped.map { line(.fail, "bounces", "\($0.summary): \($0.says ?? "")") }
+    }
+
+    /// Checks the relay hosts in parallel, because one that does not respond takes its full timeout.
+    private func sessionLines() async -> [Line] {
+        await withTaskGroup(of: [Line].self) { group in
+            for upstream in presentConfiguration.upstreams where upstream.kind == .smtp {
+                group.addTask { await self.sessionLines(of: upstream) }
+            }
+            var lines: [Line] = []
+            for await found in group { lines += found }
+            return lines.sorted { $0.text < $1.text }
+        }
+    }
+
+    private func sessionLines(of upstream: Upstream) async -> [Line] {
+        let (name, title) = (upstream.name, upstream.login == nil ? "session" : "login")
+        let (result, senders) = await check(upstream, patience: Self.doctorsPatience)
+        switch result {
+        case .failure(let failure):
+            let advice = upstream.likelyMistake(behind: failure).map { "; \($0)" } ?? ""
+            return [line(.fail, title, "\(name): \(failure)\(advice)")]
+        case .success(let session):
+            let done = upstream.login.map { "logged in as \($0.user)" } ?? "connected"
+            let tls = session.tls.isEmpty ? "without TLS" : session.tls
+            return [line(.pass, title, "\(name): \(done) (\(session.remote), \(tls))")]
+                + zip(senders, session.replies).map { sender, reply in
+                    line(
+                        reply.isSuccess ? .pass : reply.isPermanent ? .fail : .warn, "sender",
+                        "\(name): replies to MAIL FROM \(sender) with \(reply.description.prefix(200))"
+                            + (reply.isSuccess ? "; only real mail shows whether it objects later" : ""))
+                }
+        }
+    }
+}
+
+/// Describes one connection between nodes for `baton doctor`.
+private struct PeerWords {
+    private let peer: PeerStatus
+    private let node: String
+
+    init(_ peer: PeerStatus, from node: String) {
+        self.peer = peer
+        self.node = node
+    }
+
+    var text: String {
+        let problem = peer.problem.map { ": \($0)" } ?? ""
+        guard let name = peer.id?.node else { return "no node has responded at \(peer.address)\(problem)" }
+        return switch (peer.isReached, peer.isHeard) {
+        case (true, true): "\(name) (\(peer.address)): connected in both directions"
+        case (true, false):
+            "\(name) (\(peer.address)) is reachable, but cannot connect to \(node); check the firewall in that direction"
+        case (false, true): "\(name) can connect to \(node), but is not reachable at \(peer.address)\(problem)"
+        case (false, false): "\(name) (\(peer.address)) is not connected\(problem)"
+        }
+    }
+}

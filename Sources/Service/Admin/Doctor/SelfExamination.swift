@@ -1,0 +1,110 @@
+internal import AdminTypes
+internal import Configuration
+internal import EventLoop
+internal import Node
+internal import NodeServices
+internal import Platform
+internal import Primitives
+internal import Relay
+internal import Routing
+internal import Synchronization
+
+/// Repeats those checks of `baton doctor` that no other problem covers, and reports their failures as `check-failed`.
+final class SelfExamination: Sendable {
+    private struct State {
+        var isRunning = false
+        var machine: [ExaminationAnswer.Line] = []
+        var domains: [String: (line: ExaminationAnswer.Line, at: Instant)] = [:]
+        /// When the last finished round began.
+        var lastRound: Instant?
+    }
+
+    private static let domainsPerRound = 20
+    private static let longestPause = Duration.seconds(30)
+
+    private let services: NodeServices
+    private let state = Mutex(State())
+    private let sleeper = Sleeper("doctor-timer")
+
+    init(_ services: NodeServices) { self.services = services }
+
+    func problems(of upstreams: [UpstreamStatus]) -> [Problem] {
+        guard state.withLock({ $0.isRunning }), services.relay.presentConfiguration.delivery.checkInterval != nil else {
+            return []
+        }
+        let (machine, domains) = state.withLock { ($0.machine, $0.domains.filter { $0.value.line.result == .fail }) }
+        return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, upstreams) }
+            + domains.sorted { $0.key < $1.key }.prefix(Self.domainsPerRound).map {
+                problem($1.line, subject: $0, you: "baton domain check \($0)")
+            }
+    }
+
+    private func machineProblem(_ line: ExaminationAnswer.Line, _ upstreams: [UpstreamStatus]) -> Problem? {
+        var problem = problem(line, subject: line.check, you: "baton doctor")
+        guard line.check == "mx" else { return problem }
+        let names = services.relay.presentConfiguration.upstreams.filter { $0.kind == .mx }.map(\.name)
+        let direct = upstreams.filter { names.contains($0.name) }
+        // A private name server may know the recipients' domains, and not the root that the check asks for.
+        guard let first = direct.first, direct.allSatisfy({ $0.share ?? 0 == 0 }) else { return nil }
+        if direct.count == upstreams.count, direct.allSatisfy({ $0.sent == 0 }) { problem.severity = .degraded }
+        return problem.concerning(upstream: first.name)
+    }
+
+    private func problem(_ line: ExaminationAnswer.Line, subject: String, you command: String) -> Problem {
+        let effect =
+            switch line.check {
+            case "domain": "receivers may reject this domain's mail, or treat it as spam"
+            case "sendmail": "mail from local programs, such as cron, is not sent"
+            case "peer": "cluster.peers names a node that is not in the cluster"
+            default: "mail that has no other upstream waits"
+            }
+        return Problem(
+            .checkFailed, severity: .warning, subject: subject, summary: line.text, effect: effect,
+            baton: "keeps checking", you: "for the details: \(command)")
+    }
+
+    /// Begins a round, and returns its findings on domains. If the DNS is slow, they are those of an earlier round.
+    func domainLines() async -> [ExaminationAnswer.Line] {
+        let began = Clock.instant()
+        sleeper.wake()
+        while state.withLock({ $0.isRunning && $0.lastRound ?? began <= began }), Clock.instant() - began < .seconds(3)
+        {
+            do { try await Task.sleep(for: .milliseconds(20)) } catch { return [] }
+        }
+        return state.withLock { $0.domains }.sorted { $0.key < $1.key }.map(\.value.line)
+    }
+
+    /// Returns when its task is cancelled.
+    func run() async {
+        state.withLock { $0.isRunning = true }
+        while true {
+            let interval = services.relay.presentConfiguration.delivery.checkInterval
+            let isRequested = await sleeper.sleep(
+                seconds: min(interval ?? Self.longestPause, Self.longestPause).inSeconds)
+            if Task.isCancelled { return }
+            if let age = isRequested ? .zero : interval { await examine(domainsOlderThan: age) }
+        }
+    }
+
+    private func examine(domainsOlderThan age: Duration) async {
+        let (relay, began) = (services.relay, Clock.instant())
+        // While a node of the cluster is down, its address can be among the silent ones.
+        let isComplete = await services.otherNodes().allSatisfy(\.status.isAlive)
+        var machine = await relay.spoolLines() + relay.nameLines()
+        if isComplete, await relay.isReady() { machine += await relay.peerLines(onlyStrangers: true) }
+        let domains = await DomainExamination.all(of: relay)
+        let names = Set(domains.map(\.domain))
+        let ages = state.withLock { state in
+            state.machine = machine
+            state.domains = state.domains.filter { names.contains($0.key) }
+            return state.domains.mapValues { began - $0.at }
+        }
+        let due = domains.map { (examination: $0, age: ages[$0.domain] ?? .days(365)) }.filter { $0.age >= age }
+        for (examination, _) in due.sorted(by: { $0.age > $1.age }).prefix(Self.domainsPerRound) where !Task.isCancelled
+        {
+            let line = await examination.line(of: relay)
+            state.withLock { $0.domains[examination.domain] = (line, began) }
+        }
+        state.withLock { $0.lastRound = began }
+    }
+}

@@ -1,0 +1,50 @@
+internal import Configuration
+internal import Node
+internal import NodeServices
+internal import Platform
+internal import Primitives
+internal import Relay
+internal import Routing
+internal import Synchronization
+
+/// Runs the checks of idle relay hosts that the node asks for (`Node/Health/NodeChecks.swift`).
+final class UpstreamChecker: Sendable {
+    /// Longer than the pause of servers that delay their greeting on purpose.
+    private static let patience = Duration.seconds(30)
+
+    private let services: NodeServices
+    private let running = Mutex<Set<String>>([])
+
+    init(_ services: NodeServices) { self.services = services }
+
+    /// Returns when its task is cancelled.
+    func run() async {
+        let (relay, sleeper) = (services.relay, Sleeper("check-timer"))
+        // Of what outdates an upstream's findings without changing its settings.
+        var digests: [String: Int] = [:]
+        while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
+            let configuration = relay.presentConfiguration
+            let interval = configuration.delivery.checkInterval
+            for upstream in configuration.upstreams {
+                var hasher = Hasher()
+                hasher.combine(interval == nil)
+                // `upstream-secret-unusable` reports a file that cannot be read.
+                hasher.combine(upstream.login?.files.map { try? SecretFile.readText($0.path) })
+                let digest = hasher.finalize()
+                if digests.updateValue(digest, forKey: upstream.name) ?? digest != digest {
+                    await relay.read { node, _ in node.checkAgain(upstream.name) }
+                }
+            }
+            guard let interval else { continue }
+            let busy = running.withLock { $0 }
+            for upstream in await relay.read({ $0.dueChecks(every: interval, at: $1) })
+            where !busy.contains(upstream.name) {
+                running.withLock { _ = $0.insert(upstream.name) }
+                Task(executorPreference: TaskPool.shared) {
+                    _ = await relay.check(upstream, patience: Self.patience)
+                    self.running.withLock { _ = $0.remove(upstream.name) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,122 @@
+internal import Configuration
+internal import Node
+package import Primitives
+internal import Routing
+internal import Synchronization
+
+/// Finds feedback that does not work: events on this node's mail that are refused or match nothing, and mail that is never
+/// confirmed (`ops/docs/health.md`). Thread-safe.
+package final class FeedbackProofs: Sendable {
+    private struct Proof {
+        /// Hashes of recent recipients, each in the place that its low bits give.
+        var recipients = [UInt32](repeating: 0, count: 1 << 16)
+        var hasMatched = false
+        /// The recipients without a report since the last confirmed delivery, and since when they are enough to judge.
+        var unreported = 0
+        var unreportedSince: Instant?
+        /// The events that were of no use since the last one that matched.
+        var useless: (count: Int, reason: String, at: Instant)?
+
+        func knows(_ address: some Sequence<UInt8>) -> Bool {
+            let (place, hash) = Proof.key(address)
+            return recipients[place] == hash
+        }
+
+        static func key(_ address: some Sequence<UInt8>) -> (place: Int, hash: UInt32) {
+            // FNV-1a, ignoring case.
+            let hash = address.reduce(14_695_981_039_346_656_037) { ($0 ^ UInt64($1 | 0x20)) &* 1_099_511_628_211 }
+            return (Int(hash & 0xffff), UInt32(hash >> 32) | 1)
+        }
+    }
+
+    private static let fewestToJudge = 3
+    private static let searchedBytes = 16 << 10
+    private static let memory = Duration.days(1)
+
+    private let proofs = Mutex<[String: Proof]>([:])
+
+    func sent(to recipient: [UInt8], by upstream: String, at now: Instant) {
+        let (place, hash) = Proof.key(recipient)
+        update(upstream) { proof in
+            proof.recipients[place] = hash
+            proof.unreported += 1
+            if proof.unreported == Self.fewestToJudge { proof.unreportedSince = now }
+        }
+    }
+
+    /// This node has recorded a report, whichever node received it.
+    func reported(by upstream: String, isDelivery: Bool) {
+        update(upstream) { proof in
+            (proof.hasMatched, proof.useless) = (true, nil)
+            proof.unreported = isDelivery ? 0 : max(0, proof.unreported - 1)
+        }
+    }
+
+    /// Anyone can send a request, so it counts only if it names a recipient of recent mail.
+    package func refused(_ body: [UInt8], for upstream: String, reason: String, at now: Instant) {
+        let delimiters = Array(#""\<> "#.utf8)
+        let words = body.prefix(Self.searchedBytes).split(whereSeparator: delimiters.contains)
+        addUseless(words.filter { $0.contains(UInt8(ascii: "@")) }, upstream, "are refused: \(reason)", now)
+    }
+
+    /// Other applications may use the same account and write to the same people, so this counts only until an event has matched.
+    func unmatched(_ recipients: [String], at upstream: String, _ now: Instant) {
+        guard proofs.withLock({ $0[upstream]?.hasMatched }) == false else { return }
+        addUseless(recipients.map(\.utf8), upstream, "match no message", now)
+    }
+
+    private func addUseless(_ addresses: [some Sequence<UInt8>], _ upstream: String, _ reason: String, _ now: Instant) {
+        update(upstream) { proof in
+            guard addresses.contains(where: { proof.knows($0) }) else { return }
+            proof.useless = ((proof.useless?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)
+        }
+    }
+
+    private func update(_ upstream: String, _ change: (inout Proof) -> Void) {
+        proofs.withLock { change(&$0[upstream, default: Proof()]) }
+    }
+
+    /// Nil stands for all upstreams.
+    func forget(_ upstream: String?) { proofs.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } } }
+
+    func describe(_ configuration: Configuration, in status: inout NodeStatus, at now: Instant) {
+        for (index, upstream) in status.upstreams.enumerated() {
+            guard let feedback = configuration.upstreams.first(where: { $0.name == upstream.name })?.feedback else {
+                continue
+            }
+            // Once an upstream has confirmed its mail, `upstream-silent` reports missing confirmations.
+            let isProved = upstream.confirmationSeconds != nil
+            let patience =
+                isProved || feedback.isFailuresOnly ? nil : configuration.delivery.checkInterval.map { $0 * 2 }
+            update(upstream.name) { proof in
+                if !isProved, !proof.hasMatched { status.upstreams[index].untested?.append("feedback") }
+                if let problem = problem(of: upstream.name, proof, patience: patience, now) {
+                    status.problems.append(problem)
+                }
+            }
+        }
+    }
+
+    private func problem(of name: String, _ proof: Proof, patience: Duration?, _ now: Instant) -> Problem? {
+        let summary: String
+        let advice: String
+        if let useless = proof.useless, useless.count >= Self.fewestToJudge, now - useless.at < Self.memory {
+            summary = "the events of \(name) on recent mail \(useless.reason)"
+            advice = "compare the feedback settings of \(name) with the webhook at the provider, then: baton reload"
+        } else if let patience, let since = proof.unreportedSince, proof.unreported >= Self.fewestToJudge,
+            now - since >= patience
+        {
+            summary = "\(name) has confirmed none of the mail that it accepted in the last \((now - since).short)"
+            advice =
+                "check that its webhook reaches /feedback/\(name), and includes deliveries · if it reports only "
+                + "failures, set failuresOnly: true in its feedback"
+        } else {
+            return nil
+        }
+        return Problem(
+            .feedbackFailing, severity: .warning, subject: name, summary: summary,
+            effect: "applications get no delivered events, and bounces and complaints may be missed",
+            baton: "keeps sending; the problem ends with the first report that works", you: advice
+        ).concerning(upstream: name)
+    }
+}

@@ -1,0 +1,247 @@
+import Cluster
+import ClusterStatus
+import Node
+import Primitives
+import Routing
+import SMTP
+import TestSupport
+import Testing
+
+extension NodeProbe {
+    var merged: StatusAnswer {
+        var status = status
+        // A probe is never finalized, which would add a warning.
+        status.versions = VersionGate(readable: 1...1)
+        return StatusMerge(StatusAnswer(status, of: configuration.replica, cluster: "test", replicas: 1, upFor: .zero))
+            .answer
+    }
+
+    var headline: String { String(merged.summary.prefix { $0 != "·" }.dropLast()) }
+}
+
+@Suite("the headline comes from what happened to mail", .timeLimited)
+struct HeadlineTests: TwoTiers {
+    private let outage = told(451, "4.3.0", "Temporary service failure", at: .finalDot)
+
+    private func single(_ change: (inout NodeConfiguration) -> Void = { _ in }) -> NodeProbe {
+        NodeProbe("main") {
+            $0.retry = [.minutes(20)]
+            $0.bounces.send = false
+            change(&$0)
+        }.started()
+    }
+
+    private func answerAll(_ probe: NodeProbe, _ result: Told = .delivered) throws {
+        while let wanted = probe.wanted.first { try probe.connect(wanted) }
+        while let transaction = probe.runningTransactions.first { probe.end(transaction, result) }
+    }
+
+    @Test("mail that no detector notices is reported with its reply, until it leaves")
+    func unexplained() throws {
+        let probe = single()
+        try send(probe, to: "ann@b.example", main: outage)
+        probe.advance(.seconds(29))
+        #expect(probe.headline == "healthy: accepting and delivering")
+        probe.advance(.seconds(2))
+        #expect(
+            probe.problems == [] && probe.headline == "degraded: accepting, mail is late or fails" && probe.merged.ready
+        )
+        let problem = try #require(probe.merged.problems.first)
+        #expect(problem.name == "delivery-late" && problem.says == "451 4.3.0 Temporary service failure")
+        #expect(problem.baton.hasPrefix("knows of no cause"))
+        probe.command(.retry, probe.accepts[0].id)
+        try answerAll(probe)
+        #expect(probe.merged.verdict == .healthy && probe.merged.outcome?.inTimeShare == 0)
+    }
+
+    @Test("an outage is one problem, also with parked mail", arguments: [1, 5])
+    func oneProblem(domains: Int) throws {
+        let probe = single()
+        for number in 0..<300 {
+            try send(probe, to: "r\(number)@shop\(number % domains).example", main: outage)
+            while let probing = probe.runningTransactions.first { probe.end(probing, outage) }
+            probe.advance(.milliseconds(200))
+        }
+        #expect(probe.merged.problems.count == 1, "\(probe.merged.problems.map(\.summary))")
+        #expect(probe.merged.problems.first?.includes?.contains { $0.name == "delivery-stalled" } == true)
+    }
+
+    @Test("a small sender is named, although nearly all mail leaves")
+    func oneSender() throws {
+        let probe = single()
+        for number in 0..<3 {
+            try send(probe, from: "root@nas.example", to: "admin@b\(number).example", main: outage)
+            for other in 0..<30 { try send(probe, to: "r\(number).\(other)@c.example", main: .delivered) }
+        }
+        probe.advance(.seconds(35))
+        #expect(probe.headline == "degraded: accepting, mail is late or fails")
+        #expect(probe.merged.problems.map(\.summary) == ["0 of 3 messages from nas.example left in time"])
+        #expect(probe.merged.outcome?.inTimeShare == 90.0 / 93)
+    }
+
+    @Test(
+        "the recipients' own trouble is no illness, also after a restart",
+        arguments: [
+            told(550, "5.1.1", "No such user", at: .rcpt), told(452, "4.2.2", "Mailbox full", at: .rcpt),
+            told(450, "4.1.2", "Domain not found", at: .rcpt), told(451, "4.7.1", "Greylisted, come back", at: .rcpt),
+        ])
+    func recipients(result: Told) throws {
+        let probe = single()
+        try send(probe, to: "ann@c.example", main: .delivered)
+        for number in 0..<30 { try send(probe, to: "r\(number)@b.example", main: result) }
+        for _ in 0..<4 {
+            #expect(probe.merged.verdict == .healthy, "\(probe.merged.problems.map(\.summary))")
+            for _ in 0..<7 {
+                probe.advance(.seconds(5))
+                try answerAll(probe, result)
+            }
+        }
+        let next = try probe.restarted()
+        try answerAll(next, result)
+        #expect(next.merged.verdict == .healthy)
+    }
+
+    @Test(
+        "at one message a minute, a relay host that takes none is failing, whatever it says",
+        arguments: [
+            told(450, "4.1.2", "Domain not found", at: .rcpt), told(451, "4.7.1", "Greylisted", at: .rcpt),
+            told(550, "5.1.1", "No such user", at: .rcpt), told(554, "5.0.0", "Transaction failed", at: .finalDot),
+        ])
+    func everyDomain(result: Told) throws {
+        let probe = single()
+        for number in 0..<10 {
+            probe.advance(.seconds(60))
+            try send(probe, to: "r@b\(number).example", main: result)
+        }
+        #expect(probe.headline == "degraded: accepting, not delivering")
+    }
+
+    @Test("mail that always leaves late is illness, although none is overdue for long")
+    func slow() throws {
+        let probe = single { $0.routing.targetDelay = .seconds(5) }
+        for _ in 0..<3 {
+            probe.submit()
+            while let wanted = probe.wanted.first { try probe.connect(wanted) }
+            probe.advance(.seconds(13))
+            try answerAll(probe)
+        }
+        probe.submit()
+        #expect(probe.merged.outcome?.delivery == .impaired)
+        try answerAll(probe)
+        #expect(probe.merged.outcome?.delivery == .normal)
+    }
+
+    @Test("a backlog that drains at an hourly rate is no illness")
+    func hourlyRate() throws {
+        let probe = single { $0.upstreams[0].rates = [Rate(30, .recipients, per: .hours(1))] }
+        for _ in 0..<40 { probe.submit() }
+        for _ in 0..<200 {
+            try #require(probe.merged.verdict == .healthy, "\(probe.status.flow)")
+            try answerAll(probe)
+            probe.advance(.seconds(3))
+        }
+        #expect((30..<39).contains(probe.status.queue.messages))
+    }
+
+    @Test("with direct delivery, silent domains are dead ones while other mail leaves", arguments: [true, false])
+    func direct(othersLeave: Bool) throws {
+        let probe = single { ($0.upstreams[0].kind, $0.upstreams[0].addresses) = (.mx, []) }
+        probe.advance(.seconds(1))
+        for number in 0..<3 {
+            probe.submit(to: "r@typo\(number).example")
+            try probe.fail("typo\(number).example", DomainFailure(Reply(451, 4, 4, 1, "no answer"), isSilent: true))
+        }
+        probe.advance(.seconds(1))
+        if othersLeave { try probe.deliver(probe.submit(to: "r@fine.example").id) }
+        probe.advance(.minutes(5))
+        #expect(probe.merged.outcome?.delivery == (othersLeave ? .normal : .stopped))
+    }
+
+    @Test("scheduled and held mail waits only from when it is due")
+    func notDue() throws {
+        let probe = single()
+        try send(probe, to: "ann@b.example", main: outage)
+        probe.command(.hold, probe.accepts[0].id)
+        probe.submit { $0.envelope.options.hold = .interval(600) }
+        probe.advance(.seconds(599))
+        #expect(probe.status.flow.all.waiting == 0)
+        probe.command(.release, probe.accepts[0].id)
+        probe.advance(.seconds(5))
+        #expect(probe.status.flow.all.waiting == 0)
+        probe.advance(.seconds(30))
+        #expect(probe.status.flow.all.waiting == 2)
+    }
+
+    @Test("a backlog that grows behind a limit is illness, unless it is declared as bulk", arguments: [0, -4])
+    func growingBacklog(priority: Int8) throws {
+        let probe = single { $0.upstreams[0].rates = [Rate(1, .messages, per: .seconds(1))] }
+        func run(seconds: Int, arriving: Int) throws {
+            for _ in 0..<seconds {
+                for _ in 0..<arriving { probe.submit { $0.envelope.options.priority = priority } }
+                try answerAll(probe)
+                probe.advance(.seconds(1))
+            }
+        }
+        try run(seconds: 70, arriving: 4)
+        #expect(probe.merged.verdict == (priority < 0 ? .healthy : .degraded))
+        #expect(probe.merged.problems.map(\.name) == ["upstream-saturated"])
+        try run(seconds: 20, arriving: 0)
+        #expect(probe.merged.verdict == .healthy && probe.status.queue.messages > 100)
+    }
+
+    @Test("a few failures in a large backlog are no illness")
+    func failuresInBulk() throws {
+        let probe = single { $0.upstreams[0].rates = [Rate(1, .messages, per: .seconds(1))] }
+        for _ in 0..<200 { probe.submit() }
+        for second in 0..<120 {
+            try answerAll(
+                probe, second > 40 && second % 3 == 0 && probe.status.queue.retrying < 3 ? outage : .delivered)
+            probe.advance(.seconds(1))
+        }
+        #expect(probe.status.flow.all.waiting >= 3 && probe.merged.verdict == .healthy, "\(probe.status.queue)")
+    }
+
+    @Test("a large sender's overdue mail is estimated, and a small one's is still counted")
+    func sampling() throws {
+        let probe = single()
+        probe.enable("main", false)
+        for number in 0..<1250 { probe.submit(from: number < 1247 ? "news@a.example" : "root@nas.example") }
+        probe.advance(.seconds(31))
+        #expect(probe.status.flow.senders.mapValues(\.waiting) == ["a.example": 1240, "nas.example": 3])
+    }
+
+    @Test("mail waits for a delivery window without being overdue")
+    func window() throws {
+        let probe = single {
+            $0.routes[0].window = DeliveryWindow(opens: 1200, closes: 1260, days: Set(0...6), offsets: [])
+        }
+        let id = probe.submit().id
+        probe.advance(try #require(probe.message(id)?.due) - probe.now.wall + .seconds(5))
+        #expect(probe.now.wall - NodeProbe.start.wall > .hours(1) && probe.merged.verdict == .healthy)
+        try answerAll(probe)
+        #expect(probe.status.flow.all.inTime == 1)
+    }
+
+    @Test("deferred submissions count for a minute")
+    func submissions() {
+        let probe = single()
+        for _ in 0..<3 {
+            #expect(probe.merged.verdict == .healthy)
+            probe.node.noteDeferredSubmission(user: "shop", sender: nil, client: "", reply: "421 busy", at: probe.now)
+        }
+        #expect(probe.headline == "degraded: deferring some clients, delivering")
+        #expect(probe.merged.problems.map(\.says) == ["421 busy"] && probe.merged.outcome?.deferredSenders == ["shop"])
+        probe.advance(.seconds(60))
+        #expect(probe.merged.problems == [])
+    }
+
+    @Test("a dropped bounce is a problem, unless its address does not exist", arguments: ["5.7.1", "5.1.1"])
+    func droppedBounce(code: String) throws {
+        let probe = single { $0.bounces.send = true }
+        try send(probe, to: "ann@b.example", main: told(550, "5.1.1", "No such user", at: .rcpt))
+        let text = code == "5.1.1" ? "No such user" : "Message rejected as spam"
+        probe.end(try probe.transaction(), told(550, code, text, at: code == "5.1.1" ? .rcpt : .finalDot))
+        #expect(probe.status.counters.bouncesDropped == 1)
+        #expect(probe.problems == (code == "5.1.1" ? [] : ["bounces-dropped"]))
+    }
+}

@@ -30,7 +30,10 @@ BROADCASTS = (0.05, 0.279, 0.499, 0.66, 0.85)
 class Application:
     """Configures the nodes. The caller launches them, calls `prepare`, and runs `tasks` while it kills nodes."""
 
-    def __init__(self, stage: Any, nodes: list[Any], seconds: float, elapsed: Callable[[], float]) -> None:
+    def __init__(
+        self, stage: Any, nodes: list[Any], seconds: float, elapsed: Callable[[], float], has_faults: bool
+    ) -> None:
+        self.incidents = INCIDENTS if has_faults else {}
         self.stage, self.nodes, self.seconds, self.elapsed = stage, nodes, seconds, elapsed
         self.turns = itertools.cycle(nodes)
         self.reports: queue.Queue[tuple[float, str, dict[str, str]]] = queue.Queue()
@@ -76,7 +79,7 @@ class Application:
             if step != ".":
                 return None
             progress = self.elapsed() / self.seconds
-            incident = next((kind for kind, (begin, end) in INCIDENTS.items() if begin <= progress < end), "")
+            incident = next((kind for kind, (begin, end) in self.incidents.items() if begin <= progress < end), "")
             incident = incident if name == "first" else ""
             self.affected[incident] += 1
             if incident == "errors":
@@ -169,9 +172,10 @@ class Application:
 
     def operate(self) -> None:
         """Resends what the silent provider dropped, rotates the key, and makes a backup."""
-        self.sleep_until(INCIDENTS["silent"][1] + 0.02)
-        self.command("queue", "resend", "--unconfirmed", "--upstream", "first", "--older-than", "5s", "--yes")
-        self.command("upstreams", "reset", "first")
+        if self.incidents:
+            self.sleep_until(INCIDENTS["silent"][1] + 0.02)
+            self.command("queue", "resend", "--unconfirmed", "--upstream", "first", "--older-than", "5s", "--yes")
+            self.command("upstreams", "reset", "first")
         self.sleep_until(0.55)
         self.command("key", "rotate", "shop")
         self.command("backup", f"{self.stage.directory}/backup")
@@ -190,11 +194,12 @@ class Application:
         lost, unwanted = sorted(self.expected - set(self.mailbox)), sorted(set(self.mailbox) - self.expected)
         counts = {kind: len(self.heard(kind)) for kind in ("accepted", "delivered", "bounced")}
         clicked = {recipient for _, recipient in self.heard("clicked")}
-        incidents = {kind: self.affected[kind] for kind in INCIDENTS}
+        incidents = {kind: self.affected[kind] for kind in self.incidents}
         alerts = b" ".join(post.body for post in self.alerts.posts).decode()
         # In a short run, the silence ends before it causes an alert.
         is_long = self.seconds * (INCIDENTS["silent"][1] - INCIDENTS["silent"][0]) >= 60
-        missing = [name for name in ["node-down", *["upstream-silent"] * is_long] if name not in alerts]
+        expected = ["node-down", *["upstream-silent"] * is_long] if self.incidents else []
+        missing = [name for name in expected if name not in alerts]
         return [
             (f"{len(self.expected):,} orders and issues: {len(lost)} lost or unsigned {lost[:3]}, "
              f"{len(unwanted)} after an unsubscribe {unwanted[:3]}; "

@@ -189,13 +189,16 @@ def instructions() -> Iterator[Test]:
         "service": ("--service --messages 150 --without-libraries", 5_880_000, 5_430_000),
     }
     needs = frozenset({"optimised", "valgrind", "strace"})
+    count = ["ops/bench/instructions", "--without-calls"]
+    # History is written in a batch each second, so its cost for each message rises on a slow or shared machine.
+    yield Test(
+        "instructions", "without_history", Tier.FULL, [*count, "--at-most", "322000"], needs=needs, kind=Kind.ALONE)
     for name, (options, checked, release) in table.items():
-        command = ["ops/bench/instructions", "--without-calls", "--history", *options.split(), "--at-most"]
-        for tier in [Tier.FULL, Tier.RESOURCES] if name == "plain" else [Tier.RESOURCES]:
-            # On a busy machine a node batches less and its timers fire more often, which adds several percent.
-            yield Test(
-                "instructions", name, tier, [*command, str(checked)], needs=needs, kind=Kind.ALONE,
-                thorough=[*command, str(release)])
+        command = [*count, "--history", *options.split(), "--at-most"]
+        # On a busy machine a node batches less and its timers fire more often, which adds several percent.
+        yield Test(
+            "instructions", name, Tier.RESOURCES, [*command, str(checked)], needs=needs, kind=Kind.ALONE,
+            thorough=[*command, str(release)])
 
 
 def drill() -> Iterator[Test]:

@@ -25,10 +25,10 @@ struct RecentCounts: Sendable {
         slots[slot][kind.rawValue] += 1
     }
 
-    func total(_ kind: Kind, slots wanted: Int = slotCount, at now: Instant) -> Int {
+    func total(_ kind: Kind, at now: Instant) -> Int {
         let stamp = now.nanoseconds / 1_000_000_000 / RecentCounts.slotSeconds
         var total = 0
-        for slot in slots.indices where stamps[slot] > stamp - Int64(wanted) && stamps[slot] >= 0 {
+        for slot in slots.indices where stamps[slot] > stamp - Int64(RecentCounts.slotCount) && stamps[slot] >= 0 {
             total += Int(slots[slot][kind.rawValue])
         }
         return total

@@ -22,14 +22,16 @@ package enum IPAddress: Hashable, Sendable, CustomStringConvertible {
     /// Parses a client's address, with or without a port: `10.0.3.9:51422`, `[2001:db8::7]:25`, `10.0.3.9`. Returns nil
     /// for a Unix socket.
     package init?(client: String) {
-        var text = client[...]
-        if text.hasPrefix("[") {
-            guard let end = text.firstIndex(of: "]") else { return nil }
-            text = text[text.index(after: text.startIndex)..<end]
-        } else if let colon = text.firstIndex(of: ":"), text[text.index(after: colon)...].allSatisfy({ $0 != ":" }) {
-            text = text[..<colon]
+        // Searching the bytes costs a fraction of searching the characters.
+        var bytes = client.utf8[...]
+        let colon = UInt8(ascii: ":")
+        if bytes.first == UInt8(ascii: "[") {
+            guard let end = bytes.firstIndex(of: UInt8(ascii: "]")) else { return nil }
+            bytes = bytes[..<end].dropFirst()
+        } else if let first = bytes.firstIndex(of: colon), first == bytes.lastIndex(of: colon) {
+            bytes = bytes[..<first]
         }
-        self.init(withoutInterface: text)
+        self.init(withoutInterface: String(Substring(bytes)))
     }
 
     package init(_ six: in6_addr, scope: UInt32 = 0) {

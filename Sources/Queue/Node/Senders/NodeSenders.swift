@@ -34,7 +34,7 @@ extension Node {
                 hasBody = true
             }
             guard shared.senders.copies.recurs(known.key ^ recipient),
-                IPAddress(client: submission.clientAddress) != nil,
+                submission.user.isEmpty || IPAddress(client: submission.clientAddress) != nil,
                 let sender = watched(user: submission.user, client: submission.clientAddress)
             else { continue }
             shared.senders.count(
@@ -117,7 +117,7 @@ extension Node {
     /// The scope under which this sender's mail is counted; nil if the sender is exempt or senders are not watched.
     private func watched(user: String, client: String) -> SenderScope? {
         let settings = configuration.senderReputation
-        if user.isEmpty, let address = IPAddress(client: client),
+        if user.isEmpty, !settings.exemptClients.isEmpty, let address = IPAddress(client: client),
             settings.exemptClients.contains(where: { $0.contains(address) })
         {
             return nil

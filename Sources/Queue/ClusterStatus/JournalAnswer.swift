@@ -12,6 +12,8 @@ extension StatusAnswer {
             package var alive: Bool
             /// Whether the copy is lost because its node's disk was replaced.
             package var lost: Bool
+            /// Whether it has lacked committed data for seconds. Absent without an owner, and from nodes of 0.3.0.
+            package var behind: Bool?
         }
 
         package var id: String
@@ -67,7 +69,7 @@ extension StatusAnswer.JournalAnswer {
                 lagBytes: copy.acknowledged.map { journal.bytes.bytes - min(journal.bytes.bytes, $0) },
                 alive: copy.isAlive || (copy.replica.node == me.node && disk == me.disk.description),
                 lost: membership.forgotten.contains(copy.replica.node)
-                    || disks[copy.replica.node].map { $0 != disk && !$0.isEmpty } ?? false)
+                    || disks[copy.replica.node].map { $0 != disk && !$0.isEmpty } ?? false, behind: copy.isBehind)
         }
         copies = journal.copies.map(answer)
         joining = journal.joining.map(answer)

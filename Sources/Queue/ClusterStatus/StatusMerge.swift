@@ -41,7 +41,10 @@ package struct StatusMerge {
         all.flow = flow
         let outcome = OutcomeAnswer(all)
         all.outcome = outcome
-        let detected = ClusterProblems(all).problems + nodeProblems(isOne: all.nodes.count == 1)
+        // Under load the slowest copy often lags for a moment, which is no problem.
+        var lasting = all
+        if all.copies.mayFail == 0 { lasting.copies = copies(all, ignoringBriefLag: true) }
+        let detected = ClusterProblems(lasting).problems + nodeProblems(isOne: all.nodes.count == 1)
         // Nodes of 0.3.0 report `delivery-stalled` themselves.
         let observed = OutcomeProblems(outcome: outcome, flow: flow).problems.filter { problem in
             !detected.contains { $0.name == problem.name }
@@ -112,7 +115,7 @@ package struct StatusMerge {
     /// A live copy that lags by no more than this counts as complete: the rest is being sent.
     private static let toleratedLag: UInt64 = 1 << 20
 
-    private func copies(_ all: StatusAnswer) -> StatusAnswer.CopiesAnswer {
+    private func copies(_ all: StatusAnswer, ignoringBriefLag: Bool = false) -> StatusAnswer.CopiesAnswer {
         var copies = reports[0].copies
         let live = Set(all.nodes.filter(\.alive).map(\.name))
         copies.nodes = all.nodes.count
@@ -133,6 +136,7 @@ package struct StatusMerge {
                     return false
                 }
                 if let owner = journal.owner, live.contains(owner), isCut(owner, copy.node) { return false }
+                if let isBehind = copy.behind, isBehind || ignoringBriefLag { return !isBehind }
                 guard let acknowledged = copy.acknowledged, journal.committed > 0 else { return true }
                 return acknowledged > 0 && acknowledged + StatusMerge.toleratedLag >= journal.committed
             }

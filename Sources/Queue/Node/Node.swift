@@ -220,6 +220,7 @@ package struct Node: ~Copyable, Sendable {
         checkReplicaSpace()
         watchPeers(now, &effects)
         watchDisks(now, &effects)
+        storage.pastCommits.sample(cluster, at: now.instant)
         exchangeRecords(now, &effects)
         shareRouting(now, &effects)
         reviewEgress(now, &effects)

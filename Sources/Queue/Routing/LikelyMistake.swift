@@ -9,7 +9,9 @@ extension Upstream {
         guard kind == .smtp else { return nil }
         switch failure.stage {
         case .connect where implicitTLS && (says("wrong version number") || says("packet length too long")):
-            return "this port does not begin with TLS: remove implicitTls, or use port 465"
+            return addresses.allSatisfy { $0.hasSuffix(":465") }
+                ? "this port does not begin with TLS: set implicitTls: false"
+                : "this port does not begin with TLS: remove implicitTls, or use port 465"
         case .connect where says("certificate"), .startTLS where says("certificate"):
             return "check the certificate: address must have its name, and a private authority needs caFile"
         case .connect where says("timed out") && addresses.allSatisfy { $0.hasSuffix(":25") }:

@@ -13,5 +13,6 @@ struct Storage: Sendable {
     var healingPace = HealingPace()
     /// With many journals and nothing to copy, healing pauses until this time.
     var nextHealing = Instant(nanoseconds: .min)
+    var pastCommits = PastCommits()
     var compactor = Compactor()
 }

@@ -46,7 +46,7 @@ extension Node {
                 replica: member,
                 acknowledged: member == configuration.replica
                     ? replica?.copy.end ?? held.end : owner?.acknowledged(by: member),
-                isAlive: live.contains(member))
+                isAlive: live.contains(member), isBehind: owner.map { storage.pastCommits.isBehind(member, $0) })
         }
         let joining = owner?.joining.map {
             NodeStatus.JournalStatus.Copy(

@@ -46,6 +46,8 @@ package struct NodeStatus: Sendable {
             /// The offset up to which the owner knows this copy to be durable; nil if this node does not know.
             package var acknowledged: UInt64?
             package var isAlive: Bool
+            /// Whether it has lacked committed frames for seconds; nil if this node is not the owner.
+            package var isBehind: Bool?
         }
 
         package var id: JournalID

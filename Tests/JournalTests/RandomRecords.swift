@@ -46,6 +46,8 @@ struct RandomRecords {
         case .release: return .release(command())
         case .cancel: return .cancel(command())
         case .discard: return .discard(command())
+        case .answered: return .answered(upTo: random.next() >> 2)
+        case .uncertain: return .uncertain(command())
         case .deferral: return .deferral(command())
         case .resend: return .resend(command(), upstream: text())
         case .redirect: return .redirect(command(), upstream: text())

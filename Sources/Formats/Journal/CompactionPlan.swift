@@ -31,6 +31,7 @@ package struct CompactionPlan: Sendable {
         var places: [Place] = []
         // Each `body` frame's index in `places`, by content offset, so that the later `accept` frame can mark it as kept.
         var bodies: [UInt64: Int] = [:]
+        var lastAnswered: Int?
         let scan = try scanJournal(
             journal, length: checkpoint.upperBound, afterDamage: .stop, window: 1 << 20, read: read
         ) { frame in
@@ -44,6 +45,7 @@ package struct CompactionPlan: Sendable {
             case .open, .takeover, .replicas, .seal, .retire: isKept = true
             // The owner writes the current cursor again directly before each checkpoint, so older cursors can be dropped.
             case .cursor: isKept = frame.end == checkpoint.lowerBound
+            case .answered: lastAnswered = places.count
             case .checkpoint: isKept = frame.end == checkpoint.upperBound
             case .body: if let content = frame.content { bodies[content.lowerBound] = places.count }
             case .accept(let accept):
@@ -51,7 +53,7 @@ package struct CompactionPlan: Sendable {
                 for piece in pieces { if let index = bodies[piece.offset] { places[index].isKept = true } }
             case .unknown(let kind): throw CompactionError(description: "it has a frame of the unknown kind \(kind)")
             case .attempt, .outcome, .hold, .release, .cancel, .redirect, .discard, .deferral, .resend, .abort, .gap,
-                .position:
+                .position, .uncertain:
                 break
             }
             places.append(Place(range: frame.offset..<frame.end, epoch: frame.header.epoch, isKept: isKept))
@@ -60,6 +62,7 @@ package struct CompactionPlan: Sendable {
         guard scan.end == checkpoint.upperBound else {
             throw CompactionError(description: scan.damage?.description ?? "its frames end at byte \(scan.end)")
         }
+        if let lastAnswered, !retained.isEmpty { places[lastAnswered].isKept = true }
         for place in places where !place.isKept { drop(place) }
     }
 

@@ -14,6 +14,7 @@ package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case gap = 7
     case position = 8
     case cursor = 9
+    case answered = 10
     case body = 16
     case abort = 17
     case accept = 32
@@ -27,6 +28,7 @@ package enum FrameKind: UInt8, Hashable, Sendable, CaseIterable {
     case discard = 52
     case deferral = 53
     case resend = 54
+    case uncertain = 55
 }
 
 extension Record {
@@ -44,6 +46,7 @@ extension Record {
             case .gap: .gap
             case .position: .position
             case .cursor: .cursor
+            case .answered: .answered
             case .body: .body
             case .abort: .abort
             case .accept(let accept): accept.kind
@@ -56,6 +59,7 @@ extension Record {
             case .discard: .discard
             case .deferral: .deferral
             case .resend: .resend
+            case .uncertain: .uncertain
             }
         return known.rawValue
     }
@@ -69,6 +73,7 @@ extension Record {
         case .outcome(let outcome): outcome.message
         case .hold(let command), .release(let command), .cancel(let command), .redirect(let command, _): command.message
         case .discard(let command), .deferral(let command), .resend(let command, _): command.message
+        case .uncertain(let command): command.message
         default: nil
         }
     }

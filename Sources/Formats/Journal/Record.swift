@@ -17,6 +17,8 @@ package enum Record: Hashable, Sendable {
     case position(UInt64)
     /// The state of the journal's producer, such as a broadcast, which adds messages to it (`queue.md`, 'Producers').
     indirect case cursor(CursorRecord)
+    /// Each message that begins below this offset has got its `250`, was cancelled, or has an `uncertain` frame.
+    case answered(upTo: UInt64)
     // A chunk of a large message that is still being received, or the abort of such a transfer.
     case body(StreamID, [UInt8])
     case abort(StreamID)
@@ -28,6 +30,8 @@ package enum Record: Hashable, Sendable {
     indirect case release(CommandRecord)
     indirect case cancel(CommandRecord)
     indirect case redirect(CommandRecord, upstream: String)
+    /// These recipients may get the message twice. It can follow the message's last outcome.
+    indirect case uncertain(CommandRecord)
     // Frames about kept recipients: delivered ones whose message is retained for a possible resend (`queue.md`, 'Kept mail').
     indirect case discard(CommandRecord)
     /// The upstream has reported that it is still trying to deliver to these recipients.

@@ -75,10 +75,10 @@ private struct RecordReader {
         case .gap:
             try skipFields()
             return .gap
-        case .position:
+        case .position, .answered:
             let offset = try fields.readCounter()
             try skipFields()
-            return .position(offset)
+            return kind == .position ? .position(offset) : .answered(upTo: offset)
         case .cursor:
             let cursor = CursorRecord(try fields.readBytes(), isPaused: try fields.read(UInt8.self) != 0)
             try skipFields()
@@ -104,6 +104,7 @@ private struct RecordReader {
         case .cancel: return .cancel(try command())
         case .discard: return .discard(try command())
         case .deferral: return .deferral(try command())
+        case .uncertain: return .uncertain(try command())
         case .redirect, .resend:
             let record = try commandFields()
             let upstream = try fields.readText()

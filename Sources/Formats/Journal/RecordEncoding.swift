@@ -20,7 +20,7 @@ extension Record {
         case .checkpoint(let retained):
             sink.variable(UInt64(retained.count))
             for id in retained { sink.id(id.ulid) }
-        case .position(let offset): sink.variable(offset)
+        case .position(let offset), .answered(let offset): sink.variable(offset)
         case .cursor(let cursor):
             sink.string(cursor.value)
             sink.byte(cursor.isPaused ? 1 : 0)
@@ -33,7 +33,7 @@ extension Record {
         case .attempt(let attempt): attempt.write(to: &sink)
         case .outcome(let outcome): outcome.write(to: &sink)
         case .hold(let command), .release(let command), .cancel(let command): command.write(to: &sink)
-        case .discard(let command), .deferral(let command): command.write(to: &sink)
+        case .discard(let command), .deferral(let command), .uncertain(let command): command.write(to: &sink)
         case .redirect(let command, let upstream), .resend(let command, let upstream):
             command.write(to: &sink)
             sink.string(upstream)

@@ -80,6 +80,10 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     /// A late outcome is used even for a message that the owner has attempted in its own epoch.
     case lateOutcomeWrongEpoch = "late-outcome-wrong-epoch"
     case uncertainUnlisted = "uncertain-unlisted"
+    /// A new owner does not mark the messages whose clients may have got no `250`.
+    case unansweredUnlisted = "unanswered-unlisted"
+    /// A message is not marked although an identical one was accepted before.
+    case twinUnlisted = "twin-unlisted"
     case uncertainNotHeld = "uncertain-not-held"
     case releasedResent = "released-resent-at-once"
     case retireUnfinished = "retire-unfinished"

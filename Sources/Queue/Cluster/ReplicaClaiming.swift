@@ -5,12 +5,15 @@ internal import Primitives
 /// The claimant sends `Probe`. If a majority would grant, it stores a promise to itself, sends `Claim`, and completes
 /// its copy from the best one that was granted. Any failure releases the claim, and the next one starts after a delay.
 extension Replica {
+    /// How far the epoch jumps in a claim that leaves lost disks out.
+    package static let epochsAfterLoss: UInt64 = 1 << 20
+
     /// Starts a claim. `probesFirst` is false for a new journal: no other node knows it, so it needs no probe.
     mutating func startClaim(probesFirst: Bool = true, _ turn: inout ClusterTurn) {
         guard case .follower = role, replicas.contains(me) else { return }
         let members = members
         // Disks left out of `members` may have promised higher epochs to each other, so choose an epoch far above those.
-        let epoch = max(promisedEpoch, highestSeen) + (members.count < replicas.count ? 1 << 20 : 1)
+        let epoch = max(promisedEpoch, highestSeen) + (members.count < replicas.count ? Replica.epochsAfterLoss : 1)
         guard case .grant = verdict(on: epoch, for: me, turn) else { return }
         if turn.settings.has(.resumeEpoch), promise?.owner == me, promiseState == .ended(at: upSince) {
             return resume(&turn)

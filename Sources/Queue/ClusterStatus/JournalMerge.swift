@@ -75,6 +75,11 @@ extension StatusAnswer.JournalAnswer {
     /// Whether mail would be lost with it. A paused or scheduled broadcast has not queued its messages yet.
     package var holdsMail: Bool { unfinished > 0 || broadcast == true }
 
+    /// Whether the journal lacks a majority of its copies, so that no node can own it until lost copies return or are given up.
+    package var hasLostMajority: Bool {
+        owner == nil && copies.count > 1 && copies.count { $0.alive && !$0.lost } <= copies.count / 2
+    }
+
     /// Whether the disk of one of its copies is permanently lost.
     package var isLackingCopy: Bool { copies.contains { $0.lost } }
 }

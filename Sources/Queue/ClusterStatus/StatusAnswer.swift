@@ -1,3 +1,4 @@
+internal import Cluster
 package import Node
 package import Primitives
 
@@ -71,6 +72,14 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     /// Nil from a node of 0.3.0, and in a node's report to a peer.
     package var outcome: OutcomeAnswer?
     package var problems: [ProblemAnswer]
+
+    /// Whether the takeovers cannot have lost accepted mail: every journal is in sight, and has kept a majority of its copies.
+    package var knowsOfAllMail: Bool {
+        copies.nodes - copies.liveNodes <= copies.wanted / 2
+            && takeovers.allSatisfy { $0.epoch < Replica.epochsAfterLoss }
+            && !journals.contains(where: \.hasLostMajority)
+            && !allProblems.contains { [.journalDamaged, .diskReverted].contains($0.kind) }
+    }
 
     /// Also the problems that are folded into their causes.
     package var allProblems: [ProblemAnswer] { problems.flatMap { [$0] + ($0.includes ?? []) } }

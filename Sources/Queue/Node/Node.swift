@@ -230,6 +230,7 @@ package struct Node: ~Copyable, Sendable {
         expireKeyLookups(now, &effects)
         if cluster.sweptAt == now.instant { reviewKeyDirectory(now, &effects) }
         reviewCompaction(now, &effects)
+        reviewDuplicates(now, &effects)
         guard state == .serving else { return }
         moveOn(now, &effects)
         if cluster.sweptAt == now.instant { heal(now, &effects) }

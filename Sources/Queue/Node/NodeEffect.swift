@@ -113,6 +113,7 @@ package enum Note: Sendable {
     case accepted(Accepted, took: Duration)
     /// A client resubmitted an accepted message, and got the original id in the reply.
     case repeated(MessageID, client: String)
+    case possibleDuplicate(MessageID, reason: String)
     case result(Result)
     case done(message: MessageID, sent: Int, bounced: Int, age: Duration)
     indirect case upstreamDown(String, reason: String, next: Duration)

@@ -130,7 +130,7 @@ extension AdminAPI {
         .get(
             "mail", .read, "baton find",
             takes: "to, from, subject, messageId, queueId, user, upstream, state, reply, complained, late, "
-                + "since, until, id, limit"
+                + "uncertain, since, until, id, limit"
         ) { try await $0.findWithRefusals($1) },
         .get("report", .read, "baton report", takes: "by, since, until, provider, upstream, user, tag, compare, fill") {
             try await $0.reportWithRefusals($1)

@@ -41,13 +41,6 @@ package struct SalvageRequest: Codable, Hashable, Sendable {
     package init(lost: [SalvageAnswer.Lost]) { self.lost = lost }
 }
 
-extension StatusAnswer.JournalAnswer {
-    /// Whether the journal lacks a majority of its copies, so that no node can own it until lost copies return or are given up.
-    package var hasLostMajority: Bool {
-        owner == nil && copies.count > 1 && copies.count { $0.alive && !$0.lost } <= copies.count / 2
-    }
-}
-
 extension StatusAnswer {
     /// The time of the last contact with a node that is down.
     fileprivate func lastHeard(of node: String) -> String? {

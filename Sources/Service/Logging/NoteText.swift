@@ -6,7 +6,8 @@ internal import Primitives
 extension Note {
     var level: LogWriter.Level {
         switch self {
-        case .accepted, .repeated, .result, .done, .upstreamUp, .upstreamReturning, .upstreamUnblocked, .takeover,
+        case .accepted, .repeated, .possibleDuplicate, .result, .done, .upstreamUp, .upstreamReturning,
+            .upstreamUnblocked, .takeover,
             .reclaimed,
             .handedOver, .copyMade, .peerUp, .opened, .diskOK, .suppressed, .suppressionsChanged, .ruled, .ruleEnded:
             .info
@@ -30,6 +31,8 @@ extension Note {
         switch self {
         case .accepted, .result, .done: ("mail", [])
         case .repeated(let first, let client): ("repeated", [.init("id", "\(first)"), .init("client", client)])
+        case .possibleDuplicate(let id, let reason):
+            ("possible-duplicate", [.init("id", "\(id)"), .init("reason", reason)])
         case .upstreamDown(let name, let reason, let next):
             ("upstream-down", [.init("upstream", name), .init("reason", reason), .init("next", next.short)])
         case .upstreamUp(let name): ("upstream-up", [.init("upstream", name)])

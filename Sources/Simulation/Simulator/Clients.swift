@@ -67,7 +67,6 @@ extension Simulation {
         letter.isNamed = random.chance(0.7)
         letter.hasKey = letter.isNamed && plan.hasKeys
         totals.letters += 1
-        if letter.isNamed { namedLetters.append(letter) }
         submit(letter)
     }
 
@@ -151,12 +150,14 @@ extension Simulation {
             id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: size,
             hasEightBit: letter.isEightBit, headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [],
             fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
+        if letter.ids.isEmpty { submittedLetters.append(letter) }
         letter.ids.append(id)
         oracle.add(
             TrackedMessage(
                 id: id, reversePath: letter.sender, recipients: letter.recipients, content: prefix + content,
                 isEightBit: letter.isEightBit, isInternationalized: envelope.smtputf8, options: letter.options,
                 submitted: scheduler.now))
+        oracle.messages[id]?.canBeMarked = machine.spoken.lowerBound >= 4
         if content.count > Node.inlineLimit || random.chance(0.2) && letter.mayStream {
             stream(Arriving(submission: submission, content: content, letter: letter, machine: machine))
         } else {
@@ -264,6 +265,22 @@ extension Simulation {
             if !reply.isTransient { fail("a submission is answered \(reply)") }
             oracle.messages[id]?.answer = .refused
             refused(sent.letter)
+        }
+    }
+
+    /// Invariant 16: of the copies that a recipient got of one client's message, at most one is not marked in a journal.
+    func checkDuplicatesAreListed() {
+        for letter in submittedLetters where !plan.mayBreakLeases {
+            let copies = letter.ids.compactMap { oracle.messages[$0] }
+            // Nothing identifies the retry of a message without a fingerprint, after its reply was lost.
+            guard copies.allSatisfy({ $0.canBeMarked && !$0.isDamaged && (letter.isNamed || $0.answer != .unknown) })
+            else { continue }
+            for index in letter.recipients.indices {
+                let unmarked = copies.map { $0.recipients[index] }.filter { !$0.isMarked }
+                guard unmarked.reduce(0, { $0 + $1.deliveries.count }) > 1 else { continue }
+                fail(
+                    "I16: \(text(letter.recipients[index])) got \(letter.ids.map(\.short)) twice, and it is not listed")
+            }
         }
     }
 

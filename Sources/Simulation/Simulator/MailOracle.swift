@@ -42,6 +42,8 @@ struct TrackedMessage {
         /// When the outcome of its delivery was committed, which can be long after the upstream accepted it.
         var leftAt: Instant?
         var isHeld = false
+        /// Whether a committed `uncertain` frame names it.
+        var isMarked = false
         var cancelAsked = false
         var bounceAsked = false
         var tries: UInt32 = 0
@@ -79,6 +81,8 @@ struct TrackedMessage {
     /// Whether any try has ended, even one that failed because the domain was unreachable.
     var wasTried = false
     var wasListed = false
+    /// Whether it was submitted under a cluster version that has `uncertain` frames.
+    var canBeMarked = false
     /// Whether bits in one of the message's frames were flipped, so that it may be lost or delivered twice.
     var isDamaged = false
     /// Whether the operator released the message, which permits resending it to uncertain recipients.
@@ -198,6 +202,10 @@ extension MailOracle {
             messages[attempt.message]?.attempts.append(key)
             open.insert(key)
         case .outcome(let outcome): applyOutcome(outcome, frame, at: time)
+        case .uncertain(let command):
+            let all = Array(messages[command.message]?.recipients.indices ?? 0..<0)
+            let named = positions(command.recipients, of: command.message, in: journal)
+            for index in named.isEmpty ? all : named { messages[command.message]?.recipients[index].isMarked = true }
         case .takeover: orphaned.formUnion(open.filter { $0.journal == journal })
         case .cancel(let command):
             each(command, in: journal) { if $0.final == nil { $0.final = .cancelled } }
@@ -307,6 +315,8 @@ extension Record {
         case .seal: "seal"
         case .retire: "retire"
         case .checkpoint(let retained): "checkpoint, retaining \(retained.map(\.short))"
+        case .answered(let offset): "answered up to \(offset)"
+        case .uncertain(let command): "uncertain \(command.message.short) \(command.recipients)"
         case .gap: "gap"
         case .position: "position"
         case .cursor(let cursor): "cursor \(cursor.value)" + (cursor.isPaused ? ", paused" : "")

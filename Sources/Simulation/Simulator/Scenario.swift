@@ -49,7 +49,6 @@ extension Simulation {
         letter.isNamed = true
         letter.hasKey = hasKey
         letter.mayStream = mayStream
-        namedLetters.append(letter)
         let id = submit(letter, to: machines[node])
         if let id { letters[id] = letter }
         step(machines[node])
@@ -117,7 +116,9 @@ extension Simulation {
     }
 
     /// The number of messages that a client resent and that were delivered under more than one id.
-    package var sentTwice: Int { namedLetters.count { letter in letter.ids.count { deliveries(of: $0) > 0 } > 1 } }
+    package var sentTwice: Int {
+        submittedLetters.count { letter in letter.isNamed && letter.ids.count { deliveries(of: $0) > 0 } > 1 }
+    }
 
     package func isFinished(_ id: MessageID) -> Bool { oracle.messages[id]?.isFinished ?? false }
 

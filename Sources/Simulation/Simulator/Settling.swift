@@ -160,6 +160,7 @@ extension Simulation {
                 }
             }
         }
+        checkDuplicatesAreListed()
         totals.sentTwice = sentTwice
         for machine in machines { checkEmpty(machine) }
     }

@@ -51,8 +51,7 @@ package final class Simulation {
     var dotDelay: Duration?
     var nextTicket: UInt64 = 0
     var nextToken = 0
-    /// The clients' messages whose repeats the nodes can recognise.
-    var namedLetters: [ClientMessage] = []
+    var submittedLetters: [ClientMessage] = []
     /// For scenarios: the clients' messages by id, so that they can be resent.
     var letters: [MessageID: ClientMessage] = [:]
     /// The keys of the cluster records that operators have written.

@@ -159,6 +159,7 @@ extension Note {
     fileprivate var summary: String {
         switch self {
         case .accepted(let accepted, _): "accepted \(accepted.id.short)"
+        case .possibleDuplicate(let id, let reason): "\(id.short) may arrive twice: \(reason)"
         case .repeated(let first, _): "sent again: \(first.short)"
         case .result(let result):
             "\(result.status.rawValue) \(result.id.short) to \(String(decoding: result.to, as: UTF8.self)) by \(result.upstream)"

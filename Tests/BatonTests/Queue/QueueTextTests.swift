@@ -74,8 +74,7 @@ struct QueueTextTests {
         #expect(
             text == """
                 01JD  billing@shop.example to ann@gmail.com · 4.1 KiB · <8f1c@shop.example>
-                delivered 1 of 1 · last delivery 1d 00h after acceptance · survived 1 takeover
-                no duplicate possible
+                delivered 1 of 1 · last delivery 1d 00h after acceptance · survived 1 takeover · no duplicate known
 
                 TIME (UTC)    NODE  WHAT
                 12:06:53.902  c     accepted from 10.0.0.9

@@ -64,7 +64,7 @@ enum NodesText {
 
 enum TakeoverText {
     /// Summarizes the takeovers of all journals that one node owned.
-    static func lines(_ from: String, _ takeovers: [StatusAnswer.TakeoverAnswer]) -> [String] {
+    static func lines(_ from: String, _ takeovers: [StatusAnswer.TakeoverAnswer], _ status: StatusAnswer) -> [String] {
         let shown = takeovers.prefix(3).map { "\($0.journal.suffix(4))/\($0.epoch)" }
         let more = takeovers.count > 3 ? " and \(grouped(takeovers.count - 3)) more" : ""
         let newOwners = Set(takeovers.map(\.to)).sorted()
@@ -72,13 +72,14 @@ enum TakeoverText {
         let first = takeovers.compactMap(\.firstDeliverySeconds).min()
         var text = "\(shown.joined(separator: ", "))\(more), \(from) to \(listed(newOwners)): "
         text += "\(counted(takeovers.count, "journal")), \(counted(messages, "message"))"
-        if messages > 0 { text += ", none lost" }
+        if messages > 0, status.knowsOfAllMail { text += ", none lost" }
         if let first { text += ", first delivery after \(span(first))" }
         let uncertain = takeovers.reduce(0) { $0 + $1.uncertain }
         var lines = folded(text, TextTable.width - 10)
         if uncertain > 0 {
+            let command = status.version?.active ?? 1 >= 4 ? "find" : "queue list"
             let were = uncertain == 1 ? "1 was" : "\(grouped(uncertain)) were"
-            lines.append("\(were) in flight and may arrive twice: baton queue list --uncertain")
+            lines.append("\(were) in flight and may arrive twice: baton \(command) --uncertain")
         }
         return lines.enumerated().map { ($0 == 0 ? "TAKEOVER  " : "          ") + $1 }
     }

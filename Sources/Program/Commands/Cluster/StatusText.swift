@@ -126,7 +126,7 @@ struct StatusText {
         }
         var order: [String] = []
         for takeover in recent where !order.contains(takeover.from) { order.append(takeover.from) }
-        return order.flatMap { from in TakeoverText.lines(from, recent.filter { $0.from == from }) }
+        return order.flatMap { from in TakeoverText.lines(from, recent.filter { $0.from == from }, status) }
     }
 
     /// The table of upstreams. It shrinks to one line if they are all healthy and there are takeovers, which need the

@@ -20,6 +20,7 @@ let findCommands = [
             ),
             OptionSpec("reply", "TEXT", "with this text in a rejection or deferral"),
             OptionSpec("complained", nil, "reported as spam by the recipient"),
+            OptionSpec("uncertain", nil, "may have arrived twice"),
             OptionSpec("late", "1h", "delivery or final failure took longer than this"),
             OptionSpec("since", "2d", "accepted since then: a duration, a date, or 2026-12-01T12:00Z"),
             OptionSpec("until", "1d", "accepted before then, in the same formats as --since"),
@@ -49,7 +50,9 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
             ($0, $0)
         }
             + [("message-id", "messageId"), ("queue-id", "queueId"), ("tag", "tag")])
-    if arguments.has("complained") { path += (path.isEmpty ? "?" : "&") + "complained=1" }
+    for flag in ["complained", "uncertain"] where arguments.has(flag) {
+        path += (path.isEmpty ? "?" : "&") + "\(flag)=1"
+    }
     return try client.show("/api/v1/mail" + path, arguments) { (found: FoundMail) in
         let (answer, refusals) = (found.accepted, found.refusals)
         if arguments.text("state") == "refused" {
@@ -83,7 +86,7 @@ enum FindText {
             let marks = [
                 (mail.confirmed != nil, "confirmed"), (mail.resentFrom != nil, "resent"),
                 (mail.complained, "spam"), (mail.opens ?? 0 > 0, "opened"), (mail.clicks ?? 0 > 0, "clicked"),
-                (mail.unsubscribed == true, "unsubscribed"),
+                (mail.unsubscribed == true, "unsubscribed"), (mail.uncertain != nil, "uncertain"),
             ]
             table.add([
                 "\(mail.accepted.prefix(10)) \(mail.accepted.dropFirst(11).prefix(8))", mail.id,
@@ -106,7 +109,7 @@ enum FindText {
             "complained": { text($0.complained) }, "opens": { text($0.opens) }, "clicks": { text($0.clicks) },
             "unsubscribed": { text($0.unsubscribed) }, "confirmed": { text($0.confirmed) },
             "resentFrom": { text($0.resentFrom?.joined(separator: ",")) },
-            "tags": { text($0.tags?.joined(separator: ",")) },
+            "tags": { text($0.tags?.joined(separator: ",")) }, "uncertain": { text($0.uncertain) },
         ]
         let rows = answer.mail.map { mail in columns.map { CSV.field($0.value(mail)) } }
         return ([columns.map(\.key)] + rows).map { $0.joined(separator: ",") + "\r\n" }.joined()

@@ -37,6 +37,9 @@ enum ReportText {
         var text = ([title(answer), ""] + table.uncutLines).joined(separator: "\n") + "\n"
         if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
+        if let count = answer.total.uncertain {
+            text += "\(counted(count, "recipient")) may have got a message twice: baton find --uncertain\n"
+        }
         text += confirmations(answer, limit: limit)
         if !answer.causes.isEmpty { text += "\nWHY\n" }
         for cause in answer.causes.prefix(5) {

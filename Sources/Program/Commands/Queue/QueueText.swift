@@ -39,7 +39,7 @@ enum QueueText {
         ]
         if message.uncertain {
             lines.append(
-                "uncertain: a delivery attempt has no recorded result, so the message may have been delivered")
+                "uncertain: the message, or a copy of it, may have been delivered; baton trace says why")
         }
         lines.append("")
         var table = TextTable([

@@ -97,7 +97,8 @@ enum TraceText {
             if feedback.bounced > 0 { parts.append("\(feedback.bounced) bounced after 250") }
             if feedback.complained > 0 { parts.append("\(feedback.complained) complained") }
         }
-        parts.append(trace.uncertain ? "may have been delivered twice" : "no duplicate possible")
+        // A client can always have sent another copy, which this trace does not show.
+        parts.append(trace.uncertain ? "may have been delivered twice" : "no duplicate known")
         return parts
     }
 

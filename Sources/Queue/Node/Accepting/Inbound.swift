@@ -4,6 +4,7 @@ internal import Primitives
 package struct Inbound: Sendable {
     var arrivals = Arrivals()
     var repeats: Repeats
+    var suspects = Suspects()
     var keys = KeyLookups()
     /// Usage counters for client limits. The host updates and queries them.
     package var clients = ClientBook()

@@ -124,7 +124,11 @@ extension Node {
             return effects.append(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
         }
         queue[key].ticket = ticket
-        noteAccept(record, endingAt: journals.end(of: queue[key].journal), in: queue[key].journal)
+        let journal = queue[key].journal
+        if noteAccept(record, endingAt: journals.end(of: journal), in: journal) {
+            mark(record.id, in: journal, .twin, now, &effects)
+        }
+        if inbound.suspects.take(abandoned: record.id) { submitterGone(record.id, now, &effects) }
         inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
         if has(.acceptBeforeCommit) { effects.append(.answer(ticket, .queued(submission.id))) }
         rollIfFull(now, &effects)
@@ -229,6 +233,8 @@ extension Node {
         if let ticket = queue[key].ticket.take() {
             effects.append(.answer(ticket, .queued(queue[key].id)))
         }
+        let offset = queue[key].offset
+        journals.withAnswered(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
         if let name = note.key { announce(name, of: key, &effects) }
         while let first = inbound.arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted
         {
@@ -237,6 +243,7 @@ extension Node {
         effects.append(.note(.accepted(note, took: now.instant - since)))
         // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
         if queue[key].isUncertain {
+            markOpenAttempts(of: key, now, &effects)
             decideUncertain(
                 key, queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }, now,
                 &effects)

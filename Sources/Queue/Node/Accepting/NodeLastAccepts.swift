@@ -65,8 +65,14 @@ extension Node {
     /// A client disconnected before it got its reply, so all nodes must expect it to resubmit the message.
     mutating func submitterGone(_ id: MessageID, _ now: Now, _ effects: inout [NodeEffect]) {
         let me = inbound.repeats.accepts.number(of: configuration.replica)
-        guard let unheard = inbound.repeats.accepts.doubt(id, acceptedBy: me) else { return }
-        send(acceptReportPeers, of: [unheard], by: configuration.replica, &effects)
+        let unheard = inbound.repeats.accepts.doubt(id, acceptedBy: me)
+        if let unheard { send(acceptReportPeers, of: [unheard], by: configuration.replica, &effects) }
+        // The resubmission may still reach a node that does not recognise it.
+        if let journal = queue.key(of: id).map({ queue[$0].journal }) ?? unheard?.journal {
+            mark(id, in: journal, .noReply, now, &effects)
+        } else {
+            inbound.suspects.add(abandoned: id)
+        }
     }
 
     /// After a takeover, confirms the journal's recent accepts to the other nodes.

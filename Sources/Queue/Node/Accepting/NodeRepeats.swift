@@ -37,17 +37,19 @@ extension Node {
     /// Adds an accept frame to the recent accepts. A frame that is seen again, as in a rescan, is ignored.
     ///
     /// - Parameter isDoubted: Whether the client may have missed its 250.
+    /// - Returns: Whether the message is the twin of another.
     mutating func noteAccept(
         _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isDoubted: Bool = false
-    ) {
+    ) -> Bool {
         guard let fingerprint = record.fingerprint, let accepter = journals.noteAccept(endingAt: end, in: id) else {
-            return
+            return false
         }
         let age = min(max(.zero, present.wall - record.time), RecentAccepts.memory)
-        inbound.repeats.accepts.note(
-            RecentAccepts.Entry(
-                fingerprint: fingerprint, id: record.id, journal: id, end: end, at: present.instant + (.zero - age)),
-            by: accepter, isDoubted: isDoubted)
+        let entry = RecentAccepts.Entry(
+            fingerprint: fingerprint, id: record.id, journal: id, end: end, at: present.instant + (.zero - age))
+        inbound.repeats.accepts.note(entry, by: accepter, isDoubted: isDoubted)
+        guard age < RecentAccepts.memory, mayWrite(4), !has(.twinUnlisted) else { return false }
+        return inbound.repeats.accepts.twins.add(entry, messageID: record.messageIDField)
     }
 
     /// Forgets the accepts that were truncated from this node's copy of a journal.

@@ -32,6 +32,7 @@ struct RecentAccepts: Sendable {
 
     private var accepters: [Accepter] = []
     private var counting: [Fingerprint: Entry] = [:]
+    var twins = Twins()
     private var order = Deque<Entry>()
     /// Fingerprints that peers reported as doubted, and whose commit is not confirmed yet.
     private var heard: Set<Fingerprint> = []
@@ -78,6 +79,11 @@ struct RecentAccepts: Sendable {
             last.filter { now - $0.at <= RecentAccepts.lastSeconds }
             + counted(RecentAccepts.memory, at: now) { $0.journal == journal }
         return entries.filter { $0.journal == journal && $0.end > offset }.map(\.id)
+    }
+
+    /// The journal's doubted messages that were accepted again elsewhere.
+    func withTwins(in journal: JournalID, at now: Instant) -> Set<MessageID> {
+        Set(counted(RecentAccepts.memory, at: now) { $0.journal == journal && twins.hasTwin($0) }.map(\.id))
     }
 
     /// Whether a peer has reported that a message with this fingerprint may have been accepted.
@@ -141,8 +147,16 @@ struct RecentAccepts: Sendable {
     mutating func forget(_ id: MessageID) { forget { $0.id == id } }
 
     private mutating func forget(where isGone: (Entry) -> Bool) {
-        for number in accepters.indices { accepters[number].last.removeAll(where: isGone) }
-        counting = counting.filter { !isGone($0.value) }
+        var gone = counting.values.filter(isGone)
+        for entry in gone { counting[entry.fingerprint] = nil }
+        for number in accepters.indices {
+            accepters[number].last.removeAll { entry in
+                guard isGone(entry) else { return false }
+                gone.append(entry)
+                return true
+            }
+        }
+        for entry in gone { twins.forget(entry) }
     }
 
     mutating func noteCommitted(_ id: MessageID, by fingerprint: Fingerprint) {

@@ -193,6 +193,8 @@ extension Node {
         let record = AttemptRecord(
             message: queue[message].id, number: attempt, time: now.wall, upstream: upstream, recipients: recipients)
         _ = journals.append(record, to: journal)
+        let offset = queue[message].offset
+        journals.withAnswered(in: journal) { $0.record(upTo: offset &+ 1) }
         journals.follow(journal, by: .attempt(id, transaction: transaction))
         let senderOfReports = outbound.lanes[lane].replacesNullSender ? senderOfReports : nil
         effects.append(

@@ -21,6 +21,12 @@ extension Node {
 
     /// Writes a settlement's outcome. If that includes a report to the sender, the part to quote is fetched first.
     mutating func finish(_ settlement: inout Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
+        var unanswered: [UInt32] = []
+        for case (let recipient, .unanswered) in settlement.verdicts { unanswered.append(recipient) }
+        if !unanswered.isEmpty {
+            let key = settlement.message
+            mark(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult, now, &effects)
+        }
         expireLate(&settlement, now)
         settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
         settlement.needsNotice = needsNotice(settlement)

@@ -88,6 +88,7 @@ struct HeldJournal: Sendable {
     var unfinished = 0
     /// The number of finished messages that are kept until their upstream confirms delivery (`KeptMail`).
     var kept = 0
+    var answered = AnsweredOffsets()
     var usage = JournalUsage()
     var events = EventCollection()
     var producer = Producer()

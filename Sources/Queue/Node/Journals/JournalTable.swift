@@ -234,6 +234,10 @@ struct JournalTable: Sendable {
         held[key].usage.finish(size: size)
     }
 
+    mutating func withAnswered<Value>(in id: JournalID, _ body: (inout AnsweredOffsets) -> Value) -> Value {
+        body(&held[key(id)].answered)
+    }
+
     func unfinishedCount(in id: JournalID) -> Int { held[key(id)].unfinished }
 
     func retainedCount(in id: JournalID) -> Int { held[key(id)].retained }

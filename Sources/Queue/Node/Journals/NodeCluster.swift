@@ -74,6 +74,8 @@ extension Node {
                 time: now.wall)
             append(.open(open), to: id, then: .opened, now, &effects)
         } else {
+            // Only the first owner's commits answered clients.
+            if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.settled) }
             // A takeover seals the journal.
             journals[id]?.isSealed = true
             if let set = replica.owner?.replicas, set != replica.replicas {
@@ -149,6 +151,7 @@ extension Node {
         if journals[id]?.hasRetire == false { inbound.repeats.accepts.cut(id, to: 0) }
         journals[id] = nil
         egress.forget(id)
+        inbound.suspects.removeTwins(in: id)
         effects.append(.note(.retired(id)))
     }
 

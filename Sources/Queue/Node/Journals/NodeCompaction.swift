@@ -165,6 +165,8 @@ extension Node {
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
             retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
         }
+        // Compaction drops the attempts that implied it.
+        appendAnswered(upTo: journals.withAnswered(in: id) { $0.end }, to: id, now, &effects)
         repeatCursor(of: id, now, &effects)
         let start = journals.end(of: id)
         let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing, now, &effects)

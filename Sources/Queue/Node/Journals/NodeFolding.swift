@@ -18,11 +18,15 @@ extension Node {
             if !accept.cursor.isEmpty { journals.setCursor(CursorRecord(accept.cursor), of: id) }
             // A former owner may have died before it sent the 250.
             let isFormer = frame.header.epoch < cluster.promisedEpoch(of: id)
-            noteAccept(accept, endingAt: frame.end, in: id, isDoubted: isFormer)
+            if noteAccept(accept, endingAt: frame.end, in: id, isDoubted: isFormer) {
+                inbound.suspects.add(twin: accept.id, in: id)
+            }
         case .attempt(let attempt):
             guard let key = queue.key(of: attempt.message), queue[key].journal == id else { return }
             queue[key].attempts = max(queue[key].attempts, min(attempt.number, Node.maximumCount))
             queue[key].isScheduled = false
+            let offset = queue[key].offset
+            journals.withAnswered(in: id) { $0.record(upTo: offset &+ 1) }
             for recipient in attempt.recipients.lazy.map(Int.init) where recipient < queue[key].recipients.count {
                 queue[key].recipients[recipient].openAttempt = attempt.number
                 queue[key].recipients[recipient].upstream = attempt.upstream
@@ -69,6 +73,8 @@ extension Node {
         case .retire: journals[id]?.hasRetire = true
         case .checkpoint(let retained): fold(checkpoint: frame, retained: retained, of: id)
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
+        case .answered(let offset): journals[id]?.answered.record(upTo: offset)
+        case .uncertain(let command): fold(uncertain: command.message)
         case .gap: journals[id]?.usage.hasGaps = true
         case .body: journals[id]?.usage.looseBodies += 1
         case .abort: journals[id]?.usage.discardStream()

@@ -44,6 +44,8 @@ extension Node {
         journals[id]?.hasRetire = false
         journals[id]?.isTakenOver = false
         journals[id]?.usage.restart()
+        journals[id]?.answered.forgetFrames()
+        inbound.suspects.removeTwins(in: id)
         journals.forgetCursor(of: id)
         effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }

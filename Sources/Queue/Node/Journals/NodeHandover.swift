@@ -108,6 +108,10 @@ extension Node {
                 isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
+            if !held.answered.isRecorded, state == .draining, !draining.isOverdue, !storage.disk.isLow {
+                appendAnswered(upTo: held.answered.end, to: id, now, &effects)
+                guard journals[id]?.pending.isEmpty == true else { continue }
+            }
             draining.released += held.retained
             run(.release(id), now, &effects)
         }

@@ -131,9 +131,11 @@ extension Node {
         let keys = unfinished(in: id)
         if journals.hasProducer(id) { journals[id]?.producer.window = keys }
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
-        takenOver(id, keys.count, uncertain: uncertain.count, now, &effects)
+        let unanswered = markUnanswered(among: keys, in: id, now, &effects)
+        takenOver(id, keys.count, uncertain: Set(uncertain + unanswered).count, now, &effects)
         confirmAccepts(in: id, now, &effects)
         for key in uncertain {
+            markOpenAttempts(of: key, now, &effects)
             queue[key].isUncertain = !has(.uncertainUnlisted)
         }
         // Apply late outcomes to all messages, including those that a former owner has held as uncertain.
@@ -146,13 +148,20 @@ extension Node {
                 }
             }
         }
+        // Only a known refusal or twin can hold a message: the other clients may well have got their 250.
+        var doubled = held.refused
+        if !unanswered.isEmpty {
+            let twins = inbound.repeats.accepts.withTwins(in: id, at: now.instant)
+            doubled.formUnion(twins.intersection(unanswered.filter { queue.contains($0) }.map { queue[$0].id }))
+        }
         for key in keys
-        where queue.contains(key) && held.refused.contains(queue[key].id) && !queue.hasOpenAttempt(key) {
+        where queue.contains(key) && doubled.contains(queue[key].id) && !queue.hasOpenAttempt(key) {
             let unfinished = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
             decideUncertain(
                 key, unfinished,
-                because: "it was rejected while this node was disconnected, and may have "
-                    + "been resubmitted through another node",
+                because: held.refused.contains(queue[key].id)
+                    ? "it was rejected while this node was disconnected, and may have been resubmitted through another node"
+                    : DuplicateCause.twin.rawValue,
                 now, &effects)
         }
         retryStranded(now)

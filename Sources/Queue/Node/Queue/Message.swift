@@ -120,6 +120,9 @@ struct Message: ~Copyable, Sendable {
         acceptDistance == 0 ? nil : firstRun.offset &+ UInt64(truncatingIfNeeded: acceptDistance)
     }
 
+    /// A position in the journal that orders messages as their accept frames are ordered.
+    var offset: UInt64 { firstRun.offset }
+
     var list: String? { exception?.list }
 
     func isInBatch(_ id: String) -> Bool { exception?.batches.contains(id) == true }
@@ -279,6 +282,7 @@ extension Message {
         var keptCount: Int32 = 0
         var isOnlyKept = false
         var wasResent = false
+        var isMarked = false
     }
 
     private mutating func except() -> Exception {
@@ -328,6 +332,11 @@ extension Message {
         get { exception?.wasResent ?? false }
         set { except().wasResent = newValue }
     }
+
+    /// Whether operators see it as uncertain. `isUncertain` covers only this message's own attempts.
+    var isPossibleDuplicate: Bool { isUncertain || exception?.isMarked == true }
+
+    mutating func markAsPossibleDuplicate() { except().isMarked = true }
 
     var hasRemovals: Bool { exception?.removals.isEmpty == false }
 

@@ -56,7 +56,7 @@ extension Node {
                     upstream: recipient.upstream)
             }, size: ByteCount(bytes: message.size),
             messageIDField: String(decoding: message.messageIDField, as: UTF8.self), attempts: Int(message.attempts),
-            isUncertain: message.isUncertain,
+            isUncertain: message.isPossibleDuplicate,
             due: (message.nextTry ?? message.nextDue).map { now.wall + ($0 - now.instant) },
             content: content(of: message), acceptFrame: message.acceptFrame)
     }

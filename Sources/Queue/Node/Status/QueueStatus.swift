@@ -108,7 +108,7 @@ extension Node {
             status.messages += 1
             status.bytes += message.size
             survey.count(message, of: self, into: &overdue)
-            if message.isUncertain { status.uncertain += 1 }
+            if message.isPossibleDuplicate { status.uncertain += 1 }
             let state = state(of: message, at: now)
             switch state {
             case .due: status.due += 1

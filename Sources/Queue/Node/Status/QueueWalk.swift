@@ -129,7 +129,7 @@ extension Node {
 
     private func matches(_ message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
         let filter = walk.filter
-        if filter.uncertainOnly, !message.isUncertain { return false }
+        if filter.uncertainOnly, !message.isPossibleDuplicate { return false }
         if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
         if let after = filter.after, message.id.ulid <= after { return false }
         if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }

@@ -41,6 +41,7 @@ extension AdminAPI {
             case "tag": query.tag = value
             case "reply": query.reply = value
             case "complained": query.isComplaint = value != "0" && value != "false"
+            case "uncertain": query.isUncertain = value != "0" && value != "false"
             case "state":
                 guard let state = MailRow.State(name: value) else {
                     let names = MailRow.State.allCases.map(\.name).joined(separator: ", ")

@@ -35,6 +35,9 @@ extension AdminAPI {
         if isOnlyRefused, services.relay.requestStore == nil {
             notes.append("refused mail is recorded from cluster version 3 on")
         }
+        if query.isUncertain, await !services.relay.isActive(version: 4) {
+            notes.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
+        }
         if answer.mail.isEmpty, refused.isEmpty { notes += await obstacles(to: query, since: answer.since) }
         return Combined(
             answer, RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(query.limit)), notes: notes))

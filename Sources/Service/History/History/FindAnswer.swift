@@ -31,6 +31,8 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         package var confirmed: String?
         /// The upstreams that had accepted the message before it was resent.
         package var resentFrom: [String]?
+        /// Why the recipient may have got the message twice; nil if nothing suggests that.
+        package var uncertain: String?
         package var tags: [String]?
         /// Nil unless the recipient used a tracking link.
         package var opens: Int?
@@ -71,6 +73,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
             }
             confirmed = row.confirmation.map { max($0.time, row.changed).rfc3339 }
             resentFrom = list(row.notes(.resent).map(\.upstream))
+            uncertain = row.notes(.uncertain).first?.text
             tags = list(row.notes(.tag).map(\.text).filter { !$0.isEmpty }.sorted())
             let subscription = row.notes.last { $0.kind == .unsubscribed || $0.kind == .resubscribed }
             guard row.opens > 0 || subscription != nil else { return }
@@ -79,7 +82,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
 
         /// The sort key that picks the newest of the nodes' copies of a row. If time and tries are equal, more notes win.
         var recency: (String, UInt32, Int) {
-            let facts = [confirmed != nil, tags != nil, unsubscribed != nil].count(where: \.self)
+            let facts = [confirmed != nil, tags != nil, unsubscribed != nil, uncertain != nil].count(where: \.self)
             return (changed, tries, facts &+ (opens ?? 0) &+ (clicks ?? 0))
         }
     }

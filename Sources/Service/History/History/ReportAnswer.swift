@@ -20,6 +20,8 @@ package struct ReportAnswer: Codable, Hashable, Sendable {
         package var p95Seconds: Double?
         /// The number of resends after an upstream had already accepted the recipient; nil if there were none.
         package var resent: Int?
+        /// The recipients that may have got their message twice; nil if there are none.
+        package var uncertain: Int?
         /// Nil unless some of the mail went through an upstream that reports deliveries.
         package var confirmation: Confirmation?
         /// The figures of the preceding period of the same length.
@@ -119,6 +121,7 @@ extension ReportAnswer.Row {
     private mutating func describe(_ counts: NoteCounts) {
         func share(_ count: Int, of base: Int) -> Double? { base > 0 ? min(1, Double(count) / Double(base)) : nil }
         resent = counts[.resent] > 0 ? counts[.resent] : nil
+        uncertain = counts[.uncertain] > 0 ? counts[.uncertain] : nil
         let (expected, times) = (max(counts[.confirmable], counts[.confirmed]), counts.confirmationTimes)
         confirmation = share(counts[.confirmed], of: expected).map {
             .init(

@@ -220,6 +220,10 @@ extension MailHistory {
                     WHERE \(rows == .all ? "1" : "message IN (SELECT id FROM main.mail)");
                     """)
             }
+            if try database.has(table: "uncertain", in: "old") {
+                try database.execute(
+                    "INSERT INTO main.uncertain SELECT * FROM old.uncertain WHERE row IN (SELECT key FROM main.mail)")
+            }
             if try database.flags(in: "old").contains(.trimmed) || rows == .unfinished {
                 try database.add(flags: .trimmed)
             }

@@ -32,7 +32,7 @@ package final class HistoryWriter {
         package mutating func advance(to frame: ScannedFrame) -> Bool {
             let byOffset = Position.firstOffsetNumber + frame.offset
             switch frame.record {
-            case .body, .abort, .gap, .position, .cursor, .unknown: return false
+            case .body, .abort, .gap, .position, .cursor, .answered, .unknown: return false
             case .checkpoint:
                 frames = byOffset
                 return false
@@ -187,6 +187,8 @@ package final class HistoryWriter {
             try change(command, to: command.removal == nil ? .held : .cancelled, number, journal, nodes)
         case .release(let command): try change(command, to: .waiting, number, journal, nodes)
         case .cancel(let command): try change(command, to: .cancelled, number, journal, nodes)
+        case .uncertain(let command):
+            if let day = try day(of: command.message, number, journal, nodes) { try marked(command, in: day) }
         case .resend(let command, let upstream):
             if let day = try day(of: command.message, number, journal, nodes) { try resent(command, upstream, in: day) }
         default: break
@@ -287,17 +289,27 @@ package final class HistoryWriter {
         }
     }
 
+    private func marked(_ command: CommandRecord, in day: DayFile) throws(DatabaseError) {
+        var note = MailNote(.uncertain, at: command.time)
+        note.text = command.reason
+        for recipient in try recipients(of: command, in: day) {
+            guard let row = try day.row(command.message, recipient), !row.isErased else { continue }
+            try day.add(note, on: row.noteSubject)
+        }
+    }
+
+    private func recipients(of command: CommandRecord, in day: DayFile) throws(DatabaseError) -> [UInt32] {
+        guard command.recipients.isEmpty else { return command.recipients }
+        var count: UInt32 = 0
+        while try day.row(command.message, count) != nil { count += 1 }
+        return Array(0..<count)
+    }
+
     private func change(
         _ command: CommandRecord, to state: MailRow.State, _ number: UInt64, _ journal: JournalID, _ nodes: [String]
     ) throws(DatabaseError) {
         guard let day = try day(of: command.message, number, journal, nodes) else { return }
-        var recipients = command.recipients
-        if recipients.isEmpty {
-            while try day.row(command.message, UInt32(recipients.count)) != nil {
-                recipients.append(UInt32(recipients.count))
-            }
-        }
-        for recipient in recipients {
+        for recipient in try recipients(of: command, in: day) {
             try day.change(command.message, recipient) { row in
                 let isRestored = row.state == .cancelled && (state == .waiting || state == .held)
                 guard !row.state.isFinal || isRestored else { return false }

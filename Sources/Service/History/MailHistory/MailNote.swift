@@ -10,6 +10,8 @@ package struct MailNote: Codable, Hashable, Sendable {
         case opened, clicked, unsubscribed, resubscribed
         /// The recipient was queued again after `upstream` had accepted it under the id in `text`.
         case resent
+        /// The recipient may have got the message twice, for the reason in `text`.
+        case uncertain
         /// Stored once for the whole message, under the empty address.
         case tag
         /// `text` lists the features that the recipient's message uses: `opens`, `clicks`, `list`, `tags`.

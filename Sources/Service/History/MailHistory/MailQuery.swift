@@ -20,6 +20,7 @@ package struct MailQuery: Hashable, Sendable {
     /// A substring of the last reply. Successful replies are searched only if `state` selects them.
     package var reply: String?
     package var isComplaint = false
+    package var isUncertain = false
     /// Matches rows that took longer than this from acceptance to their current state.
     package var laterThan: Duration?
     package var ids: ClosedRange<ULID>?
@@ -123,6 +124,10 @@ struct DaySearch {
             add("(instr(reply, ?) OR instr(message_id, ?))", .text(id), .text(id))
         }
         let hasNotes = try database.hasNotes()
+        if query.isUncertain {
+            guard try database.has(table: "uncertain") else { return nil }
+            add("key IN (SELECT row FROM uncertain)")
+        }
         if let tag = query.tag {
             guard hasNotes else { return nil }
             add("(SELECT is_tagged FROM noted WHERE row = key) AND " + MailNote.hasTag("= ?"), .text(tag))

@@ -17,6 +17,7 @@ package struct NoteCounts: Codable, Hashable, Sendable {
         case opened, openedWithPixel, openedByMachine, clicked, clickedByMachine, unsubscribed
         /// These two count HTTP requests rather than recipients.
         case opens, clicks
+        case uncertain
     }
 
     /// Keys from this value up hold the buckets of `confirmationTimes`. A `Histogram` would not support subtraction.
@@ -113,6 +114,7 @@ extension MailRow {
             all.append(one)
         }
         all[0].counts[.notes] = notes.count
+        all[0].counts[.uncertain] = notes(.uncertain).count
         if let confirmation { all[0].counts.confirm(after: confirmation.arrival - changed) }
         if !wasDeferred, let deferral = notes(.deferred).first { count(.deferred, deferral, hasCause: true) }
         if let lateBounce {

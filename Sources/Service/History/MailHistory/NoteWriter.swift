@@ -3,7 +3,7 @@ internal import Primitives
 /// Writes notes to a day's file and keeps their totals in step with the rows, within the caller's transaction.
 struct NoteWriter {
     /// The tables are separate from `mail` and `sums`, so that older releases can still use the file. `noted` records each row's
-    /// last contribution to `note_sums`.
+    /// last contribution to `note_sums`, and `uncertain` indexes the rows with such a note.
     static let schema = """
         CREATE TABLE IF NOT EXISTS notes (
             message BLOB NOT NULL, address TEXT NOT NULL, kind TEXT NOT NULL, serial INTEGER NOT NULL, via TEXT NOT NULL,
@@ -14,6 +14,7 @@ struct NoteWriter {
             is_tagged INTEGER);
         CREATE INDEX IF NOT EXISTS by_late_bounce ON noted (row) WHERE is_bounced;
         CREATE INDEX IF NOT EXISTS by_click ON noted (row) WHERE is_clicked;
+        CREATE TABLE IF NOT EXISTS uncertain (row INTEGER PRIMARY KEY);
         """
     static let sumsSchema = """
         CREATE TABLE IF NOT EXISTS note_sums (
@@ -69,6 +70,9 @@ struct NoteWriter {
                 }
                 let contributions = row.contributions(classifier)
                 count(contributions, of: row, in: journal, times: 1)
+                if notes.contains(where: { $0.kind == .uncertain }) {
+                    try database.run("REPLACE INTO uncertain VALUES (?)", [.integer(key)])
+                }
                 let flags = [row.lateBounce != nil, !row.notes(.clicked).isEmpty, row.isTagged]
                 try database.run(
                     "REPLACE INTO noted VALUES (?, ?, ?, ?, ?, ?)",

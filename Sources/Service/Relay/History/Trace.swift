@@ -78,6 +78,9 @@ struct TraceBuilder {
             finish(command.recipients)
         case .redirect(let command, let upstream) where command.message == id:
             commanded("redirected to \(upstream)", command)
+        case .uncertain(let command) where command.message == id && !isUncertain:
+            isUncertain = true
+            note(command.time, "may arrive twice: \(command.reason)", .uncertain)
         case .resend(let command, let upstream) where command.message == id:
             commanded("no delivery confirmed through \(upstream), queued again", command)
             finished.subtract(command.recipients)

@@ -13,7 +13,8 @@ import { formatDate, formatDuration, formatPercent, formatShortCount } from "./f
  * @typedef {"accepted" | "delivered" | "deferred" | "bounced" | "complained" | "suppressed" | "cancelled"
  *   | "waiting"} Count
  * @typedef {Record<Count, number> & {key: string, p50Seconds?: number, p95Seconds?: number,
- *   resent?: number, confirmation?: {confirmed: number, share: number, p50Seconds?: number, p95Seconds?: number},
+ *   resent?: number, uncertain?: number,
+ *   confirmation?: {confirmed: number, share: number, p50Seconds?: number, p95Seconds?: number},
  *   rates?: Record<string, number | undefined>}} ReportRow
  * @typedef {{since: string, rows: ReportRow[], total: ReportRow, silent: string[], damaged?: string[],
  *   links?: {url: string, clicked: number, clicks: number}[],

@@ -12,12 +12,13 @@ import { refusalSection } from "./sender.js";
 /**
  * @typedef {{id: string, accepted: string, state: string, complained: boolean, opens?: number, clicks?: number,
  *   unsubscribed?: boolean, delaySeconds: number, sender: string, recipient: string, subject?: string, user?: string,
- *   confirmed?: string, resentFrom?: string[],
+ *   confirmed?: string, resentFrom?: string[], uncertain?: string,
  *   upstream?: string, queueId?: string, messageId: string, code?: number, reply?: string}} MailRecord
  * @typedef {{mail: MailRecord[], since?: string, endedAt?: string, silent: string[], damaged?: string[],
  *   refused?: import("./sender.js").Refusal[], notes?: string[]}} Results
  */
 
+/** @type {import("../forms.js").Field[]} */
 const FIELDS = [
   { name: "to", label: "To", placeholder: "@example.net" },
   { name: "from", label: "From", placeholder: "@example.net" },
@@ -35,6 +36,7 @@ const FIELDS = [
   { name: "reply", label: "Reply contains" },
   { name: "messageId", label: "Message-ID" },
   { name: "queueId", label: "Upstream's queue ID" },
+  { name: "uncertain", label: "May have arrived twice", type: "checkbox" },
 ];
 const SHOWN = 100;
 /** The API's largest page. */
@@ -43,7 +45,7 @@ const EXPORTED = 10000;
 /** @param {MailRecord} row */
 function stateCell(row) {
   const events = [row.confirmed && "confirmed", row.resentFrom && "resent", row.complained && "complained",
-    row.opens && "opened", row.clicks && "clicked", row.unsubscribed && "unsubscribed"];
+    row.opens && "opened", row.clicks && "clicked", row.unsubscribed && "unsubscribed", row.uncertain && "uncertain"];
   const delay = row.state === "waiting" ? null : `after ${formatDuration(row.delaySeconds)}`;
   return withDetail(badge(row.state), [delay, ...events].filter(Boolean).join(", "));
 }
@@ -58,7 +60,7 @@ async function exportRows(filter) {
   return mail.map(row => ({
     accepted: row.accepted, id: row.id, state: row.state, sender: row.sender, recipient: row.recipient,
     subject: row.subject, user: row.user, upstream: row.upstream, code: row.code, reply: row.reply,
-    delaySeconds: row.delaySeconds, messageId: row.messageId, queueId: row.queueId,
+    delaySeconds: row.delaySeconds, messageId: row.messageId, queueId: row.queueId, uncertain: row.uncertain,
   }));
 }
 

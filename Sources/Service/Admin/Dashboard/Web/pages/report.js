@@ -45,7 +45,10 @@ function groupSections(report, by) {
   /** @type {(title: string, value: Column["value"]) => Column} */
   const number = (title, value) => ({ title: capitalized(title), layout: "number", value });
   const reported = rows.filter(row => row.confirmation ?? row.resent);
+  const { uncertain } = report.total;
   return [
+    uncertain ? note("Recipients who may have got a message twice: ",
+      link(formatCount(uncertain), pageURL("mail", { uncertain: "on", since: report.since }))) : null,
     section(
       heading(`Recipients by ${by}`, exportButton(`recipients-by-${by}`, () => reportCSV(by, report.rows))),
       table("totals", rows, [key, ...counts.map(name => number(name, row => formatCount(row[name])))],

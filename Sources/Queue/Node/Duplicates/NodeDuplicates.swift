@@ -1,0 +1,76 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+/// Why a message may arrive twice. The raw value is stored in its `uncertain` frame.
+enum DuplicateCause: String {
+    case noResult = "a delivery attempt has no recorded result"
+    case noReply = "its client may have got no confirmation, and may have sent it again"
+    case twin = "an identical message was accepted under another id"
+}
+
+/// Writes the frames that list possible duplicates (`protocol.md`, 'Possible duplicates').
+extension Node {
+    /// - Parameter recipients: Empty for all.
+    mutating func mark(
+        _ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        guard mayWrite(4), isActive(journal), !has(.uncertainUnlisted) else { return }
+        let record = CommandRecord(
+            message: id, recipients: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
+            time: now.wall, by: Node.ownName, reason: cause.rawValue)
+        append(.uncertain(record), to: journal, then: .nothing, now, &effects)
+        fold(uncertain: id)
+        // An attempt without a result is logged with its recipients.
+        if cause != .noResult { effects.append(.note(.possibleDuplicate(id, reason: cause.rawValue))) }
+    }
+
+    mutating func fold(uncertain id: MessageID) {
+        if let key = queue.key(of: id) { queue[key].markAsPossibleDuplicate() }
+        inbound.suspects.remove(twin: id)
+    }
+
+    mutating func markOpenAttempts(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let open = queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }
+        mark(queue[key].id, recipients: open.map { UInt32($0) }, in: queue[key].journal, .noResult, now, &effects)
+    }
+
+    /// Marks and returns those messages of a journal just taken over whose clients may have got no `250`.
+    mutating func markUnanswered(
+        among keys: [MessageKey], in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
+    ) -> [MessageKey] {
+        guard let held = journals[id], !held.producer.isUsed, !has(.unansweredUnlisted) else { return [] }
+        let unanswered = keys.filter { queue[$0].offset >= held.answered.end && queue[$0].concerns == nil }
+        guard mayWrite(4) else {
+            // Older owners record nothing, so their whole queue would be listed after the upgrade.
+            if !unanswered.isEmpty { journals.withAnswered(in: id) { $0.observe(upTo: held.end) } }
+            return []
+        }
+        for key in unanswered { mark(queue[key].id, in: id, .noReply, now, &effects) }
+        if !unanswered.isEmpty { appendAnswered(upTo: held.end, to: id, now, &effects) }
+        return unanswered
+    }
+
+    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard mayWrite(4), journals.unfinishedCount(in: id) > 0 else { return }
+        append(.answered(upTo: offset), to: id, then: .nothing, now, &effects)
+        journals.withAnswered(in: id) { $0.record(upTo: offset) }
+    }
+
+    /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
+    mutating func reviewDuplicates(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard mayWrite(4), inbound.suspects.beginReview(at: now.instant) else { return }
+        if let value = inbound.suspects.publish() { cluster.describe(Suspects.gossipKey, value) }
+        guard state == .serving, !storage.disk.isLow else { return }
+        let owned = journals.all.filter { isActive($0) && !journals.isScanned($0) }
+        for id in owned {
+            guard let end = journals.withAnswered(in: id, { $0.review() ? $0.end : nil }) else { continue }
+            appendAnswered(upTo: end, to: id, now, &effects)
+        }
+        let named = cluster.gossip.known.compactMap { says(Suspects.gossipKey, of: $0) }
+        for (id, journal) in inbound.suspects.take(from: named, owned: Set(owned)) {
+            mark(id, in: journal, .twin, now, &effects)
+        }
+    }
+}

@@ -182,7 +182,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         state.withLock { $0.written.values.filter { $0.key.hasPrefix(prefix) } }
     }
 
-    func forget(_ node: String) async -> RecordOutcome {
+    func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome {
         state.withLock {
             $0.forgotten.append(node)
             return $0.recorded

@@ -131,7 +131,7 @@ struct OpeningTests {
         #expect(live?.first == ids[0] && live?.contains(ids[1]) == false && live?.count == 3)
         let zones = [ids[0]: "x", ids[1]: "x", ids[2]: "x", ids[3]: "y", ids[4]: "z"]
         let spread = Opening.replicas(
-            count: 3, me: ids[0], known: ids, isAlive: { _ in true }, zone: { zones[$0] ?? "" })
+            count: 3, me: ids[0], known: ids, isAlive: { _ in true }, zones: Zones(zones))
         #expect(spread.map(Set.init) == [ids[0], ids[3], ids[4]])
         // A node with a new disk counts once.
         let newDisk = ReplicaID(node: "n1", disk: DiskID(ULID(high: 7, low: 7)))

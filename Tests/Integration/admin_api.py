@@ -33,7 +33,7 @@ REJECTING = {
     "restore/parts": {},
     "restore/finish": {},
     **{f"upstreams/{path}": {} for path in ("up1/disable", "up1/enable", "up1/reset", "reset")},
-    **{f"nodes/a/{verb}": {} for verb in ("drain", "resume", "forget")},
+    **{f"nodes/a/{verb}": {} for verb in ("drain", "resume", "remove", "forget")},
 }
 
 

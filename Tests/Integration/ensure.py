@@ -58,7 +58,8 @@ queue release --to-domain example.org --yes
 queue redirect --to-domain example.org --upstream up1 --yes
 queue redirect --to-domain example.org --off
 """.strip().splitlines()
-ABSENT = ["bans lift 192.0.2.1", "bans lift --all", "node forget nobody --yes", "list remove none ann@example.net"]
+ABSENT = ["bans lift 192.0.2.1", "bans lift --all", "node forget nobody --yes", "node remove nobody --yes",
+          "list remove none ann@example.net"]
 # Their summaries speak of adding or removing, but they act on mail or write files.
 EXEMPT = {"queue cancel", "erase", "journal import", "backup", "domain rotate"}
 

@@ -29,8 +29,9 @@ def member():
     """--upstream on a cluster member changes the upstream and nothing else"""
     with Stage() as stage:
         write_file(stage, "baton.json5", Path(ROOT, "ops/packaging/baton.json5").read_text())
-        setup(stage, f"{MEMBER} --relay-from 10.0.0.20 --balancer 10.0.0.9 --data {stage.directory}/data")
+        setup(stage, f"{MEMBER} --relay-from 10.0.0.20 --balancer 10.0.0.9 --zone east --data {stage.directory}/data")
         text, secret = files(stage)
+        check('zone: "east"' in text, "the zone is missing")
         setup(stage, "--upstream new.example:465")
         expected = text.replace('old.example:587"]', 'new.example:465"], implicitTls: true')
         equal(files(stage), [expected, secret], "with port 465")

@@ -164,6 +164,7 @@ def simulations() -> Iterator[Test]:
         "clusters": ([], 1, 40, 2000),
         "producers": (["--producers", "--events"], 0, 10, 1000),
         "stale_nodes": (["--stale"], 0, 10, 5000),
+        "membership": (["--membership"], 2, 60, 5000),
         "late_reports": (["--reports"], 0, 10, 1000),
         "incidents": (["--incidents", replies], 1, 40, 2000),
         "restraint": (["--restraint"], 1, 40, 2000),

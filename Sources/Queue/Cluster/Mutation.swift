@@ -59,6 +59,16 @@ package enum Mutation: String, Hashable, Sendable, CaseIterable {
     /// The surviving half of a replica set takes over without the grant of the last removed member, which still has its copy.
     case halfWithoutRemoved = "half-without-removed"
 
+    // Membership and zones.
+    /// A node accepts mail although it reaches no majority of the members.
+    case minorityAccepts = "minority-accepts"
+    /// A node forgets another without a majority.
+    case minorityForgets = "minority-forgets"
+    /// A journal needs all its replicas to open, even if too few members are left.
+    case forgottenAwaited = "forgotten-awaited"
+    /// Copies stay in a zone that holds a majority of them.
+    case zonesUnbalanced = "zones-unbalanced"
+
     // Reverted disks.
     /// A starting node votes at once, before its peers can tell it that its disk was reverted.
     case noWitnessWait = "no-witness-wait"

@@ -3,44 +3,49 @@ package import Primitives
 /// Chooses the replicas of a new journal (`protocol.md`, 'Opening').
 package enum Opening {
     /// Returns exactly `count` replicas, this node first; nil if too few nodes are known. It prefers live nodes, then
-    /// unused zones, then less loaded nodes.
+    /// less used zones, then less loaded nodes. An absent node is chosen if only that spreads the copies over the zones.
     ///
     /// - Parameter known: Every (node, disk id) that this node has met. Of a node's two disks, the live one is chosen.
+    /// - Parameter mayReturn: Whether an absent node is still expected.
     package static func replicas(
         count: Int, me: ReplicaID, known: [ReplicaID], isAlive: (ReplicaID) -> Bool,
-        load: (ReplicaID) -> UInt64 = { _ in 0 }, zone: (ReplicaID) -> String = { _ in "" }
+        mayReturn: (ReplicaID) -> Bool = { _ in true }, load: (ReplicaID) -> UInt64 = { _ in 0 }, zones: Zones = Zones()
+    ) -> [ReplicaID]? {
+        let lively = choose(count, me, among: known) { node, chosen in
+            (isAlive(node) ? 0 : mayReturn(node) ? 1 : 2, zones.count(in: chosen, beside: node), load(node))
+        }
+        guard let lively, zones.canSpread(count), !zones.isSpread(lively) else { return lively }
+        let spread = choose(count, me, among: known.filter { zones.isKnown($0) && mayReturn($0) }) { node, chosen in
+            (zones.count(in: chosen, beside: node), isAlive(node) ? 0 : 1, load(node))
+        }
+        guard let spread, zones.isSpread(spread), spread.count(where: isAlive) > count / 2 else { return lively }
+        return spread
+    }
+
+    private static func choose(
+        _ count: Int, _ me: ReplicaID, among known: [ReplicaID], cost: (ReplicaID, [ReplicaID]) -> (Int, Int, UInt64)
     ) -> [ReplicaID]? {
         var chosen = [me]
         var rest = known.filter { $0.node != me.node }.sorted()
         while chosen.count < count {
-            let zones = Set(chosen.map(zone).filter { !$0.isEmpty })
-            let best = rest.min { a, b in
-                if isAlive(a) != isAlive(b) { return isAlive(a) }
-                let isNewA = !zones.contains(zone(a))
-                let isNewB = !zones.contains(zone(b))
-                if isNewA != isNewB { return isNewA }
-                return load(a) < load(b)
-            }
-            guard let best else { return nil }
+            guard let best = rest.min(by: { cost($0, chosen) < cost($1, chosen) }) else { return nil }
             chosen.append(best)
             rest.removeAll { $0.node == best.node }
         }
         return chosen
     }
 
-    /// Chooses the node that replaces a lost replica. It prefers the node that lost the disk, then a zone without a
-    /// copy, then the least loaded node.
+    /// Chooses the node that replaces a replica. It prefers the node that lost the disk, then the zone with the fewest
+    /// copies, then the least loaded node.
     ///
     /// - Parameter candidates: Live nodes without a copy.
     package static func replacement(
         for lost: ReplicaID?, beside rest: [ReplicaID], among candidates: [ReplicaID], load: (ReplicaID) -> UInt64,
-        zone: (ReplicaID) -> String
+        zones: Zones
     ) -> ReplicaID? {
-        let zones = Set(rest.map(zone).filter { !$0.isEmpty })
-        return candidates.sorted().min { a, b in
-            if (a.node == lost?.node) != (b.node == lost?.node) { return a.node == lost?.node }
-            if zones.contains(zone(a)) != zones.contains(zone(b)) { return zones.contains(zone(b)) }
-            return load(a) < load(b)
+        func cost(_ node: ReplicaID) -> (Int, Int, UInt64) {
+            (node.node == lost?.node ? 0 : 1, zones.count(in: rest, beside: node), load(node))
         }
+        return candidates.sorted().min { cost($0) < cost($1) }
     }
 }

@@ -167,9 +167,9 @@ extension Replica {
     }
 
     /// The other nodes that are outside the known replica set. Frames that the damaged copies have lost may have added these nodes
-    /// to the set. A journal that was opened with one replica has no witnesses, because its set never changes.
+    /// to the set.
     private var witnesses: [ReplicaID]? {
-        guard abandonedDisks.isEmpty, replicas.count > 1 || copy.isSetShrunk else { return [] }
+        guard abandonedDisks.isEmpty else { return [] }
         return presentNodes?.filter { !members.contains($0) }
     }
 

@@ -20,7 +20,7 @@ package struct ClusterProblems {
     var problems: [ProblemAnswer] {
         let availability = [tooFew, noMajority].compactMap { $0 } + down.map(nodeDown) + [ownerless].compactMap { $0 }
         let connectivity = [silent, partition, clock].compactMap { $0 }
-        let copies = [lacking, singleCopies, noneMayFail].compactMap { $0 }
+        let copies = [lacking, singleCopies, noneMayFail, zoneAtRisk].compactMap { $0 }
         let people =
             status.drainedNodes.filter { name in status.nodes.contains { $0.name == name } }.map(drained)
             + status.disabledUpstreams.map(upstreamOff)
@@ -46,10 +46,12 @@ package struct ClusterProblems {
         return problem(
             .tooFewNodes, .degraded, "\(copies.nodes) of \(copies.wanted) nodes are known",
             effect: status.ready
-                ? "open journals still accept mail; once they are full, no new one can be opened (451)"
+                ? "new mail gets \(count(copies.nodes, "copy", "copies")) instead of \(copies.wanted)"
                 : "no mail is accepted (451) until this node has connected to \(copies.wanted - copies.nodes) more",
             baton: "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
-            you: "start the other nodes; if they are already running: baton doctor", nodes: [status.from])
+            you: status.ready
+                ? "add a host: baton setup --print invitation"
+                : "start the other nodes; if they are already running: baton doctor", nodes: [status.from])
     }
 
     private var noMajority: ProblemAnswer? {
@@ -67,7 +69,10 @@ package struct ClusterProblems {
         return problem(
             .noMajority, .degraded,
             "\(copies.liveNodes) of \(copies.nodes) nodes respond, but \(copies.needed) are needed",
-            effect: "no mail is accepted (451) or delivered here; accepted mail is not lost",
+            effect: copies.liveNodes < copies.quorum
+                ? "no mail is accepted (451) or delivered here; queued mail is kept"
+                : "no mail is accepted (451) here; some queued mail still leaves, and misses the holds and "
+                    + "suppressions that the other nodes add",
             baton: "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
             you: advice, nodes: names)
     }
@@ -219,7 +224,9 @@ package struct ClusterProblems {
             .singleCopy, .warning,
             "\(count(journals.count, "journal")) with a single copy, created before other nodes joined",
             effect: "\(count(messages, "message")) would be lost with that disk",
-            baton: "fully replicates new mail, and retires the old journals as their messages leave the queue",
+            baton: status.version?.active ?? 1 >= 4
+                ? "copies them to the other nodes"
+                : "fully replicates new mail, and retires the old journals as their messages leave the queue",
             you: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
     }
 
@@ -248,6 +255,22 @@ package struct ClusterProblems {
             nodes: [])
     }
 
+    /// A node that is down or drained has a problem of its own, which says enough.
+    private var zoneAtRisk: ProblemAnswer? {
+        guard let zones = status.zones, !zones.mayFail, down.isEmpty, status.copies.nodes >= status.copies.wanted,
+            zones.isByDesign
+                || status.copies.mayFail > 0 && live.allSatisfy({ $0.state == "serving" })
+                    && status.drainedNodes.isEmpty
+        else { return nil }
+        return problem(
+            .zoneAtRisk, .warning, zones.words,
+            effect: "the loss of a zone can stop mail, and lose what only that zone has stored",
+            baton: zones.isByDesign ? "keeps accepting mail" : "moves copies to the other zones",
+            you: zones.isByDesign
+                ? "use three zones, each with less than half of the nodes, and 3 or 5 replicas"
+                : "before stopping a zone: baton wait --for can-lose-zone", nodes: [])
+    }
+
     // MARK: Operator actions
 
     private func drained(_ name: String) -> ProblemAnswer {
@@ -255,7 +278,9 @@ package struct ClusterProblems {
             .nodeDrained, .warning, "\(name) was drained by an operator and is out of service",
             effect: "the other nodes handle its mail; it still stores its copies",
             baton: "keeps it drained, even after a restart",
-            you: "when maintenance is finished: baton resume \(name)", nodes: [name])
+            you: MembershipGuard(status).isLeaving(name)
+                ? "finish its removal: baton node remove \(name)  ·  to keep it: baton resume \(name)"
+                : "when maintenance is finished: baton resume \(name)", nodes: [name])
     }
 
     private func upstreamOff(_ name: String) -> ProblemAnswer {

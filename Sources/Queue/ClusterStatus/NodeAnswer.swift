@@ -77,7 +77,7 @@ extension StatusAnswer.NodeAnswer {
         seenBy = []
         provedDead = false
         address = ""
-        zone = ""
+        zone = status.zone
         disk = me.disk.description
         protocols = status.versions.announced
         // `StatusMerge` fills this in from the node's gossip.

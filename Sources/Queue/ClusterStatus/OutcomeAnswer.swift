@@ -38,7 +38,9 @@ package struct OutcomeAnswer: Codable, Hashable, Sendable {
         let isStuck = flow.all.suffering > 0 && flow.all.stuck + flow.rejectedInRow >= FlowCounts.fewestToJudge
         let usable = status.upstreams.filter { $0.state != .down && $0.state != .disabled }
         let isAllHeld = status.queue.held > 0 && usable.allSatisfy { $0.bounceStorm != nil }
-        if !status.copies.majority || usable.isEmpty || isIdle && (isStuck || isAllHeld) { delivery = .stopped }
+        if status.copies.liveNodes < status.copies.quorum || usable.isEmpty || isIdle && (isStuck || isAllHeld) {
+            delivery = .stopped
+        }
     }
 
     /// For the headline, such as `accepting, not delivering`.

@@ -33,7 +33,8 @@ extension ProblemAnswer.Action {
             .destinationDeferred, .providerOutage,
             .journalDamaged, .journalNewer, .nodeDown, .noMajority, .tooFewNodes, .journalOwnerless, .noAnswer,
             .partition, .packetLoss,
-            .clock, .copyLacking, .singleCopy, .versionSkew, .configurationSkew, .peerRefused, .nodeNameTaken,
+            .clock, .copyLacking, .singleCopy, .zoneAtRisk, .versionSkew, .configurationSkew, .peerRefused,
+            .nodeNameTaken,
             .noUpstream, .upstreamSecretUnusable, .upstreamSilent, .upstreamSaturated,
             .upstreamUnreachableHere, .upstreamCertificate, .upstreamBudgetSpent, .upstreamQuotaSpent, .suspended,
             .redirected, .recordsFull:

@@ -22,6 +22,14 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
         package var lackingJournals: Int
         /// Why fewer nodes may fail than the copies would allow; nil if that is not so.
         package var limitedBy: String?
+        /// Whether `needed` is also a majority of all nodes, as it is from cluster version 4 on.
+        package var needsMajorityOfNodes: Bool?
+
+        /// The majority of a journal's copies.
+        package var quorum: Int { wanted / 2 + 1 }
+
+        /// The live nodes that a cluster of this size needs.
+        func needed(of nodes: Int) -> Int { needsMajorityOfNodes == true ? max(quorum, nodes / 2 + 1) : quorum }
     }
 
     package struct TakeoverAnswer: Codable, Hashable, Sendable {
@@ -49,6 +57,8 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     package var nodes: [NodeAnswer]
     package var copies: CopiesAnswer
+    /// Nil unless the nodes are in several zones.
+    package var zones: ZonesAnswer?
     package var queue: QueueStatus
     package var recent5m: RecentTotals
     package var takeovers: [TakeoverAnswer]
@@ -58,6 +68,8 @@ package struct StatusAnswer: Codable, Hashable, Sendable {
     package var journalGroups: [JournalGroup]?
     package var peers: [PeerAnswer]?
     package var drainedNodes: [String]
+    /// The nodes that `baton node remove` is emptying; nil if there are none.
+    package var leavingNodes: [String]?
     package var disabledUpstreams: [String]
     /// Administrative rules for future mail; nil from a node of an older version.
     package var rules: [RuleAnswer]?
@@ -100,7 +112,7 @@ extension StatusAnswer {
         nodes = [NodeAnswer(status, of: me, upFor: upFor)]
         copies = CopiesAnswer(
             wanted: max(1, replicas), fewest: 0, mayFail: 0, nodes: 1, liveNodes: 1, needed: 1, majority: true,
-            lackingJournals: 0)
+            lackingJournals: 0, needsMajorityOfNodes: status.needsMajority ? true : nil)
         queue = status.queue
         recent5m = status.recent
         takeovers = status.takeovers.map { TakeoverAnswer($0, to: me.node) }
@@ -108,6 +120,7 @@ extension StatusAnswer {
         journals = status.journals.map { JournalAnswer($0, at: me, membership) }
         peers = membership.others.map(PeerAnswer.init)
         drainedNodes = status.drainedNodes.sorted()
+        leavingNodes = status.leavingNodes.isEmpty ? nil : status.leavingNodes
         disabledUpstreams = status.disabledUpstreams.sorted()
         rules = status.rules.map(RuleAnswer.init)
         suppressions = status.suppressions

@@ -37,13 +37,17 @@ package struct StatusMerge {
         all.drainedNodes = Set(reports.flatMap(\.drainedNodes)).sorted()
         all.disabledUpstreams = Set(reports.flatMap(\.disabledUpstreams)).sorted()
         all.version = VersionAnswer(reports.map(\.version), all.nodes)
+        all.zones = ZonesAnswer(all)
         let flow = reports.compactMap(\.flow).reduce(into: MailFlow()) { $0.add($1) }
         all.flow = flow
         let outcome = OutcomeAnswer(all)
         all.outcome = outcome
         // Under load the slowest copy often lags for a moment, which is no problem.
         var lasting = all
-        if all.copies.mayFail == 0 { lasting.copies = copies(all, ignoringBriefLag: true) }
+        if all.copies.mayFail == 0 {
+            lasting.copies = copies(all, ignoringBriefLag: true)
+            lasting.zones = ZonesAnswer(lasting)
+        }
         let detected = ClusterProblems(lasting).problems + nodeProblems(isOne: all.nodes.count == 1)
         // Nodes of 0.3.0 report `delivery-stalled` themselves.
         let observed = OutcomeProblems(outcome: outcome, flow: flow).problems.filter { problem in
@@ -120,11 +124,11 @@ package struct StatusMerge {
         let live = Set(all.nodes.filter(\.alive).map(\.name))
         copies.nodes = all.nodes.count
         copies.liveNodes = live.count
-        copies.needed = copies.wanted / 2 + 1
+        copies.needed = copies.needed(of: copies.nodes)
         copies.majority = live.count >= copies.needed
         let storing = live.subtracting(stalledNodes)
         copies.fewest = min(copies.wanted, storing.count)
-        copies.mayFail = copies.wanted == 1 ? 0 : copies.fewest - copies.needed
+        copies.mayFail = copies.wanted == 1 ? 0 : min(copies.fewest - copies.quorum, live.count - copies.needed)
         // Use each node's own report to decide whether its copy is damaged.
         var damaged: [String: Set<String>] = [:]
         for report in reports {

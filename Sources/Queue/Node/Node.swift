@@ -41,6 +41,7 @@ package struct Node: ~Copyable, Sendable {
     var storage = Storage()
     var cluster: ClusterNode
     var peers = SeenPeers()
+    var members = Members()
     var queue = MessageQueue()
     var kept = KeptMail()
     var waits: Waits
@@ -115,6 +116,7 @@ package struct Node: ~Copyable, Sendable {
             if case .stored = event { storage.watch.hasProgressed = true }
             run(event, now, &effects)
             if case .received(.pulse, _, _) = event { checkReplicaSpace() }
+            if !members.hasMajority, case .received(.pulseReply, _, _) = event { watchPeers(now, &effects) }
         case .scanned(let journal, let scan, let frames, let isLast):
             scanned(journal, scan, frames, isLast: isLast, now, &effects)
         case .compacted(let journal, let end, let failure):
@@ -154,7 +156,8 @@ package struct Node: ~Copyable, Sendable {
         case .record(let ticket, let key, let value, let expiry):
             record(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "", now, &effects)
         case .records(let ticket, let writes, let by): record(ticket, writes, by: by, now, &effects)
-        case .forget(let ticket, let node): forget(ticket, node, now, &effects)
+        case .forget(let ticket, let node, let acceptsLoss):
+            forget(ticket, node, acceptsLoss: acceptsLoss, now, &effects)
         case .giveUp(let ticket, let disks): giveUp(ticket, disks, now, &effects)
         case .finalize(let ticket, let version, let reason): finalize(ticket, version, reason: reason, now, &effects)
         case .describe(let key, let value): cluster.describe(key, value)

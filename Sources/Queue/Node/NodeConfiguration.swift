@@ -75,6 +75,8 @@ package struct NodeConfiguration: Hashable, Sendable {
 }
 
 extension NodeConfiguration {
+    var isStandalone: Bool { replicas == 1 && listedNodes == 1 }
+
     /// The standard reply rules plus the custom ones. Invalid custom rules were already rejected when the configuration
     /// was loaded.
     var classifier: ReplyClassifier {

@@ -126,7 +126,7 @@ package enum NodeEvent: Sendable {
     /// their checkpoints.
     case compactOwnedJournals
     /// `baton node forget`: the named node is permanently gone. Answered by `.recorded`.
-    case forget(Ticket, String)
+    case forget(Ticket, String, acceptsLoss: Bool = false)
     /// `baton journal salvage`: these disks are permanently lost, and their journals continue with whatever copies
     /// remain. Answered by `.recorded`.
     case giveUp(Ticket, [ReplicaID])

@@ -40,7 +40,11 @@ extension AdminAPI {
         .post("nodes/{name}/resume", .operate, audit: "resume", takes: "reason") {
             try await $0.resume($1.parameter, $1)
         },
-        .post("nodes/{name}/forget", .administer, audit: "node forget", takes: "reason") {
+        .post(
+            "nodes/{name}/remove", .administer, "one step of `node remove`; repeat it until `done`",
+            audit: "node remove", takes: "with[], reason"
+        ) { try await $0.remove($1.parameter, $1) },
+        .post("nodes/{name}/forget", .administer, audit: "node forget", takes: "acceptLoss, reason") {
             try await $0.forget($1.parameter, $1)
         },
         .post(

@@ -8,6 +8,10 @@ package struct CommandBody: Codable, Hashable, Sendable {
     package var version: Int?
     /// Replaces `delivery.drainTimeout` for one drain.
     package var timeout: String?
+    /// Forgets a node even without a majority, or if mail needs it.
+    package var acceptLoss: Bool?
+    /// The nodes that will be removed after this one.
+    package var with: [String]?
 
     package init(by: String? = nil, reason: String? = nil, version: Int? = nil, timeout: String? = nil) {
         (self.by, self.reason, self.version, self.timeout) = (by, reason, version, timeout)
@@ -30,6 +34,8 @@ package struct DrainCheckAnswer: Codable, Hashable, Sendable {
     package var safe: Bool
     /// Why draining the node is unsafe; empty if it is safe.
     package var reasons: [String]
+    /// Whether `baton drain` asks first. Nodes of 0.3.0 omit it, and mean `!safe`.
+    package var needsConfirmation: Bool?
     package var drained: Bool
     package var liveNodesAfter: Int
     package var needed: Int
@@ -44,36 +50,13 @@ extension DrainCheckAnswer {
     package init(_ found: StatusAnswer.NodeAnswer, _ status: StatusAnswer) {
         let name = found.name
         let owned = status.journals.filter { $0.owner == name }
-        // A node with a stalled disk counts as failed.
-        let live = Set(status.nodes.filter { $0.alive && $0.state != "stalled" && $0.name != name }.map(\.name))
-        let liveAfter = live.count
-        let serving = status.nodes.count { $0.state == "serving" && $0.name != name }
-        var reasons: [String] = []
-        if serving == 0 { reasons.append("no other node is serving, so no node would accept mail") }
-        if liveAfter < status.copies.needed, status.copies.wanted > 1 {
+        let outlook = MembershipGuard(status).outlook(draining: name)
+        var reasons = outlook.obstacles
+        let drained = status.nodes.filter { $0.alive && $0.name != name && status.drainedNodes.contains($0.name) }
+        if !reasons.isEmpty, let other = drained.first?.name {
             reasons.append(
-                "\(liveAfter) of \(status.copies.nodes) nodes would be left, but \(status.copies.needed) are needed")
-        }
-        let short = status.journals.filter { journal in
-            let left = journal.copies.count { !$0.lost && live.contains($0.node) }
-            return journal.copies.contains { $0.node == name } && journal.holdsMail
-                && left < journal.copies.count / 2 + 1
-        }
-        for journal in short where journal.broadcast == true {
-            reasons.append(
-                "the broadcast \(journal.id) has no majority of copies without \(name); "
-                    + "wait for them with: baton wait --for can-lose-one")
-        }
-        let messages = short.reduce(0) { $0 + $1.unfinished }
-        if messages > 0 {
-            reasons.append(
-                "\(messages) messages would wait: \(short.count) journals have no majority of copies without \(name)")
-        }
-        let healing = short.filter(\.isLackingCopy).reduce(0) { $0 + $1.unfinished }
-        if healing > 0 {
-            reasons.append(
-                "\(healing) messages would be lost with the disk of \(name), because copies lost on other "
-                    + "nodes are still being rebuilt; wait for them with: baton wait --for can-lose-one")
+                "\(other) is drained, and counts as stopped: first run baton resume \(other), or to give hosts up, "
+                    + "baton node remove")
         }
         // Draining is unsafe while another node is copying the history, because the drained node may be its source.
         let copying = status.nodes.filter { $0.name != name && $0.history?.state == .copying }.map(\.name)
@@ -82,9 +65,15 @@ extension DrainCheckAnswer {
                 "the message history is still being copied to \(copying.joined(separator: ", ")), and could be lost "
                     + "with the disk of \(name); wait for the copy with: baton wait --for can-lose-one")
         }
+        // A drained node keeps its copies, so other drains and lagging copies only make it unsafe to stop it.
+        let alone = Outlook(status, without: [name])
+        let isRisky =
+            !alone.stoppages.isEmpty || !copying.isEmpty
+            || alone.journalsWithoutMajority(countingLag: false).contains(where: \.holdsMail)
         self.init(
-            node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons,
-            drained: status.drainedNodes.contains(name), liveNodesAfter: liveAfter, needed: status.copies.needed,
+            node: name, state: found.state, safe: reasons.isEmpty, reasons: reasons, needsConfirmation: isRisky,
+            drained: status.drainedNodes.contains(name), liveNodesAfter: outlook.remaining.count,
+            needed: status.copies.needed,
             journals: owned.count, messages: owned.reduce(0) { $0 + $1.unfinished },
             clients: found.clientConnections ?? 0, drain: found.drain)
     }

@@ -83,7 +83,7 @@ package protocol RecordService: Sendable {
     /// Writes all of the records or none.
     func write(_ records: [RecordWrite], by: String) async -> RecordOutcome
     /// Declares a node permanently gone.
-    func forget(_ node: String) async -> RecordOutcome
+    func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome
     /// Declares disks permanently lost, so that journals continue without them.
     func giveUp(_ disks: [ReplicaID]) async -> RecordOutcome
     /// Lets all nodes write this format version.

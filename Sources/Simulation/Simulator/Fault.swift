@@ -125,6 +125,8 @@ package struct Totals: Sendable {
     /// How often `status` was read while mail suffered, and how often the nodes that it said may fail were killed.
     package var sufferings = 0
     package var testedFailures = 0
+    /// The nodes that were removed or forgotten.
+    package var forgotten = 0
 
     package init() {}
 
@@ -163,6 +165,7 @@ package struct Totals: Sendable {
         upgrades += other.upgrades
         sufferings += other.sufferings
         testedFailures += other.testedFailures
+        forgotten += other.forgotten
     }
 
     /// A human-readable summary of several lines.
@@ -178,6 +181,7 @@ package struct Totals: Sendable {
                 + "\(warnings) delay warnings, \(expired) expired, \(lateOutcomes) came late and were used",
             "nodes: \(starts) starts, \(takeovers) takeovers with \(reclaimed) messages, \(retired) copies retired, "
                 + "\(commands) commands answered, \(records) records written, \(upgrades) changes of the build",
+            "membership: \(forgotten) nodes removed or forgotten",
             "egress: \(transfers) journals with stranded mail handed over",
             "compaction: \(compactions) copies compacted, \(gaps) gaps sent to other nodes",
             "status: read \(sufferings) times while mail suffered, \(testedFailures) claims that nodes may fail tested",

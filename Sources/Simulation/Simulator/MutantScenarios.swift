@@ -26,6 +26,10 @@ extension Simulation {
             (1...20).lazy.map { collectingEvents(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
         case .cursorForgotten, .cursorUnchecked:
             (1...40).lazy.map { producing(seed: $0, nodes: 3, mutant: mutant) }.first { $0.violation != nil }
+        case .minorityAccepts, .minorityForgets, .forgottenAwaited, .zonesUnbalanced, .unansweredUnlisted:
+            (1...200).lazy.map { MembershipRun.run(seed: $0, nodes: $0 % 2 == 0 ? 3 : 5, mutant: mutant) }
+                .first { $0.violation != nil }
+        case .twinUnlisted: replyLostInNetwork(retryAt: 1, [.twinUnlisted])
         case .versionUnready:
             (1...40).lazy.map { finalizing([.versionUnready], seed: $0) }.first { $0.violation != nil }
         default: nil
@@ -46,6 +50,17 @@ extension Simulation {
         let simulation = Simulation(plan)
         simulation.start()
         simulation.run(for: .seconds(3))
+        return simulation
+    }
+
+    /// A `250` is lost on its way, which no node can notice, and the client sends its message again.
+    package static func replyLostInNetwork(retryAt node: Int, _ mutations: Set<Mutation> = []) -> Simulation {
+        let simulation = threeNodes(mutations) { ($0.nodes, $0.createsNewDisks) = (5, true) }
+        guard let id = simulation.send(to: ["r@example.net"]) else { return simulation }
+        simulation.run(for: .seconds(1))
+        simulation.sendAgain(id, at: node)
+        simulation.run(for: .seconds(4))
+        simulation.checkDuplicatesAreListed()
         return simulation
     }
 

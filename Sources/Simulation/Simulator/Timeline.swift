@@ -52,7 +52,7 @@ extension NodeEvent {
         case .records(let ticket, let writes, _): "\(writes.count) records (ticket \(ticket.number))"
         case .record(let ticket, let key, let value, _):
             "record \(key) \(value == nil ? "removed" : "set") (ticket \(ticket.number))"
-        case .forget(_, let name): "forget \(name)"
+        case .forget(_, let name, _): "forget \(name)"
         case .unreadable(let journal, _, let reason): "\(journal.short) can't be read: \(reason)"
         case .giveUp(_, let disks): "give up \(disks.map(\.description).joined(separator: ", "))"
         case .finalize(let ticket, let version, _): "finalize version \(version) (ticket \(ticket.number))"

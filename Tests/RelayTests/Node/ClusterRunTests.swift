@@ -98,7 +98,7 @@ struct ClusterRunTests {
         #expect(await cluster["c"].handle.record(key: "drain/a", value: nil) == .done)
         _ = try await accept(1, by: try await cluster["a"].untilReady())
         try await sink.until(1)
-        #expect(await cluster["c"].handle.forget("nobody") != .done)
+        #expect(await cluster["c"].handle.forget("nobody", acceptsLoss: false) != .done)
         cluster["b"].kill()
         cluster["c"].kill()
         try await until("a alone takes nothing") { await cluster["a"].handle.isReady() == false }

@@ -8,7 +8,7 @@ data:
   baton.json5: |
     {
       variables: true,
-      node: { name: "${POD}", dataDirectory: "/var/lib/baton" },
+      node: { name: "${POD}", zone: "${ZONE:-unknown}", dataDirectory: "/var/lib/baton" },
 
       cluster: {
         name: "mail",
@@ -85,10 +85,18 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector: { matchLabels: { app: baton } }
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector: { matchLabels: { app: baton } }
       containers:
         - name: baton
           image: baton:0.4.0
-          env: [{ name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }]
+          env:
+            - { name: POD, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            # Kubernetes 1.35 and later copy this label from the pod's host.
+            - { name: ZONE, valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } } }
           ports:
             - { name: smtp, containerPort: 2525 }
             - { name: cluster, containerPort: 7400 }

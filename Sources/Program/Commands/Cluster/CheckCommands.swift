@@ -18,7 +18,7 @@ let checkCommands = [
     CommandSpec(
         ["wait"], "waits until the cluster reaches a given state",
         options: [
-            OptionSpec("for", "ready", "the state to wait for: ready, can-lose-one or empty"),
+            OptionSpec("for", "ready", "the state to wait for: ready, can-lose-one, can-lose-zone or empty"),
             OptionSpec("timeout", "60s", "the maximum time to wait"),
         ] + AdminClient.options,
         examples: ["baton wait --for can-lose-one --timeout 5m", "baton wait --for empty"], run: wait),
@@ -73,6 +73,7 @@ private struct WaitAnswer: Codable {
 enum WaitGoal: String, CaseIterable {
     case ready
     case canLoseOne = "can-lose-one"
+    case canLoseZone = "can-lose-zone"
     case empty
 
     /// Describes why the goal is not reached yet; nil once it is.
@@ -101,6 +102,9 @@ enum WaitGoal: String, CaseIterable {
             if let reason = copies.limitedBy, copies.mayFail == 0 { return "no node may fail, because \(reason)" }
             return
                 "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"
+        case .canLoseZone:
+            guard let zones = status.zones else { return "the nodes are not in several zones; set node.zone on each" }
+            return zones.mayFail ? WaitGoal.canLoseOne.missing(status) : zones.words
         case .empty:
             if status.queue.messages > 0 { return "\(counted(status.queue.messages, "message")) queued" }
             // Other nodes have copies of an unreachable node's journals, and report their unfinished messages until one
@@ -111,7 +115,7 @@ enum WaitGoal: String, CaseIterable {
             if left > 0 { return "\(counted(left, "message")) in journals whose owner does not respond" }
             // Each message is on a majority of its journal's copies, so the counts above can miss one only if more than `most`
             // nodes are unreachable.
-            let most = status.copies.wanted - status.copies.needed
+            let most = status.copies.wanted - status.copies.quorum
             return status.silent.count <= most ? nil : "\(listed(status.silent)) did not respond"
         }
     }

@@ -112,7 +112,7 @@ struct Checks {
         let copies = status.copies
         var words = "every message on \(copies.fewest) of \(copies.wanted) disks"
         if copies.lackingJournals > 0 { words += "; \(counted(copies.lackingJournals, "journal")) lost a copy" }
-        if copies.fewest < copies.needed { return (.critical, words, Double(copies.fewest)) }
+        if copies.fewest < copies.quorum { return (.critical, words, Double(copies.fewest)) }
         return (copies.fewest < copies.wanted ? .warning : .ok, words, Double(copies.fewest))
     }
 

@@ -1,5 +1,6 @@
 internal import AdminTypes
 internal import ClusterStatus
+internal import EventLoop
 internal import Glibc
 internal import NodeServices
 internal import Primitives
@@ -22,8 +23,18 @@ let maintenanceCommands = [
         ["resume"], "returns a drained node to service", arguments: "[NODE]", options: [reason] + AdminClient.options,
         examples: ["baton resume b"], run: resume),
     CommandSpec(
-        ["node", "forget"], "removes a node from the cluster permanently", arguments: "NODE",
-        options: [OptionSpec("yes", nil, "skips the confirmation")] + AdminClient.options,
+        ["node", "remove"], "moves the mail of nodes to the others, and then forgets them", arguments: "NODE…",
+        options: [
+            OptionSpec("timeout", "1h", "the maximum time to wait; run the command again to continue"),
+            OptionSpec("yes", nil, "skips the confirmation"), reason,
+        ] + AdminClient.options,
+        examples: ["baton node remove a b"], run: remove),
+    CommandSpec(
+        ["node", "forget"], "removes a lost node from the cluster permanently", arguments: "NODE",
+        options: [
+            OptionSpec("accept-loss", nil, "also without a majority, or if mail needs the node's disk"),
+            OptionSpec("yes", nil, "skips the confirmation"),
+        ] + AdminClient.options,
         examples: ["baton node forget c"], run: forget),
     CommandSpec(
         ["cluster", "finalize"], "completes an upgrade by enabling newer data formats",
@@ -48,8 +59,8 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
         return check.safe ? 0 : 1
     }
     let check: DrainCheckAnswer = try client.get(path)
-    if !check.safe, !check.drained, !arguments.has("yes") {
-        Output.error(DrainText.check(check) + "")
+    if !check.safe, !check.drained, !arguments.has("yes") { Output.error(DrainText.check(check)) }
+    if check.needsConfirmation ?? !check.safe, !check.drained, !arguments.has("yes") {
         guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
             throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
         }
@@ -127,6 +138,45 @@ private func confirm(_ question: String, _ arguments: Arguments) throws {
     guard Output.confirm(question) else { throw CommandFailure("nothing was done") }
 }
 
+private func remove(_ arguments: Arguments) async throws -> Int32 {
+    let names = Set(try arguments.plain(1...64, "the names of the nodes")).sorted()
+    let deadline = Clock.instant() + (try arguments.duration("timeout") ?? .hours(1))
+    let client = try AdminClient(arguments)
+    try confirm("remove \(listed(names)) permanently?", arguments)
+    for (index, name) in names.enumerated() {
+        var body = CommandBody(by: invoker, reason: arguments.text("reason"))
+        body.with = Array(names[(index + 1)...])
+        do {
+            try remove(name, body, client, until: deadline, isQuiet: arguments.has("json"))
+        } catch let answer as AbsentAnswer {
+            if !arguments.has("json") { Output.line(answer.absent) }
+        }
+    }
+    try arguments.output(DoneAnswer(text: "removed \(listed(names))")) {
+        Output.line("before stopping another node: baton wait --for can-lose-one")
+    }
+    return 0
+}
+
+/// Repeats the request and shows its progress, until the node is forgotten.
+private func remove(_ name: String, _ body: CommandBody, _ client: AdminClient, until deadline: Instant, isQuiet: Bool)
+    throws
+{
+    var last = ""
+    while true {
+        let step: DoneAnswer = try client.post("/api/v1/nodes/\(encoded(name))/remove", body)
+        if step.text != last, !isQuiet { Output.line(step.text) }
+        if step.done { return }
+        last = step.text
+        guard Clock.instant() < deadline else {
+            throw CommandFailure("timed out (\(last)); run the command again, or keep the node: baton resume \(name)")
+        }
+        usleep(500_000)
+        let check: DrainCheckAnswer = try client.get("/api/v1/nodes/\(encoded(name))/drain")
+        guard check.drained else { throw CommandFailure("\(name) was resumed, and stays in the cluster") }
+    }
+}
+
 private func forget(_ arguments: Arguments) async throws -> Int32 {
     let node = try arguments.plain(1...1, "the name of one node")[0]
     let client = try AdminClient(arguments)
@@ -174,7 +224,8 @@ enum VersionText {
 private func command(
     _ client: AdminClient, _ path: String, _ arguments: Arguments, version: Int? = nil
 ) throws -> Int32 {
-    let body = CommandBody(by: invoker, reason: arguments.text("reason"), version: version)
+    var body = CommandBody(by: invoker, reason: arguments.text("reason"), version: version)
+    if arguments.has("accept-loss") { body.acceptLoss = true }
     let answer: DoneAnswer = try client.report(path, posting: body, arguments) {
         Output.write($0.text + "\n" + silence($0.silent))
     }

@@ -15,7 +15,7 @@ struct StatusText {
 
     var text: String {
         let blocks = [
-            [verdict], nodes, queue + [recent] + flow, takeovers, history, upstreams, untested, bans, problems,
+            [verdict], nodes + zones, queue + [recent] + flow, takeovers, history, upstreams, untested, bans, problems,
         ]
         return blocks.filter { !$0.isEmpty }.map { $0.joined(separator: "\n") }.joined(separator: "\n\n") + "\n"
     }
@@ -36,6 +36,10 @@ struct StatusText {
     }
 
     private var nodes: [String] { heading(NodesText.statusTable(status.nodes)) }
+
+    private var zones: [String] {
+        status.zones.map { folded(printable("ZONES  \($0.words)"), TextTable.width) } ?? []
+    }
 
     /// A line for each node that is copying history. Omits nodes that are only comparing their history with their peers', which
     /// happens briefly after every change of the cluster.

@@ -23,6 +23,8 @@ struct ClusterPlan: Equatable {
     /// The name in the certificate; empty if there is no certificate.
     var publicName = ""
     var services: Set<Service> = []
+    /// The zone of this host alone; empty for none.
+    var zone = ""
 
     var hasFeedback: Bool { upstreams.contains { $0.feedback != nil } }
 
@@ -48,10 +50,11 @@ struct ClusterPlan: Equatable {
 
     /// Builds the configuration file with `sections` in place of the settings for listeners and delivery.
     func configuration(of host: String?, directory: String, data: String, sections: [String]) -> String {
+        let zone = zone.isEmpty ? "" : ", zone: \(zone.jsonQuoted)"
         var lines = [
             "// Written by baton setup. All settings: baton config example",
             "{",
-            "  node: { name: \((host.map(Self.name) ?? "baton").jsonQuoted), dataDirectory: \(data.jsonQuoted) },",
+            "  node: { name: \((host.map(Self.name) ?? "baton").jsonQuoted), dataDirectory: \(data.jsonQuoted)\(zone) },",
         ]
         if let host {
             let port = HostPort(text: host)?.port ?? Self.port

@@ -15,6 +15,7 @@ struct ExistingConfiguration: Equatable {
         hostname = file.smtp.hostname
         data = file.node.dataDirectory
         host = file.cluster.map { ClusterPlan.entry($0.advertise) }
+        plan.zone = file.node.zone ?? ""
         plan.hosts = file.cluster?.peers.map(ClusterPlan.entry) ?? []
         plan.upstreams = file.upstreams.map {
             UpstreamPlan(
@@ -64,7 +65,7 @@ struct ExistingConfiguration: Equatable {
     }
 
     private struct File: Decodable {
-        struct Node: Decodable { var dataDirectory: String }
+        struct Node: Decodable { var dataDirectory: String, zone: String? }
         struct Cluster: Decodable { var advertise: String, peers: [String] }
         struct Listener: Decodable { var proxyProtocol: [String]? }
         struct SMTP: Decodable { var hostname: String, listeners: [Listener], relayFrom: [String] }

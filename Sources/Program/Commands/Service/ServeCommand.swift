@@ -1,3 +1,4 @@
+internal import ClusterStatus
 internal import Configuration
 
 let serveCommands = [
@@ -24,14 +25,31 @@ let serveCommands = [
     },
 ]
 
+/// Whether a zone may fail. The file has only this node's zone, so the running node is asked for the others.
+private func zoneVerdict(_ configuration: Configuration) -> (text: String, isWarning: Bool)? {
+    guard let zone = configuration.node.zone, configuration.cluster.listen != nil else { return nil }
+    var client = AdminClient(.unix(configuration.node.dataDirectory + "/admin.sock"))
+    client.timeout = .seconds(3)
+    guard let status = try? client.get("/api/v1/status", as: StatusAnswer.self),
+        status.nodes.contains(where: { $0.name == configuration.node.name && $0.zone == zone })
+    else { return ("whether a zone may fail is unknown until the node runs in its zone", false) }
+    guard let zones = status.zones else { return ("no zone may fail: no node is in another zone", true) }
+    return (zones.words, !zones.mayFail)
+}
+
 private func check(_ arguments: Arguments) async throws -> Int32 {
     let path = try arguments.plain(0...1, "one configuration file").first ?? DefaultConfiguration.require(or: "FILE")
-    let reading = try ServiceCheck.load(path, user: arguments.text("user"))
+    var reading = try ServiceCheck.load(path, user: arguments.text("user"))
+    let zones = reading.configuration.flatMap(zoneVerdict)
+    if let zones, zones.isWarning {
+        reading.warnings.append(ConfigurationProblem(path: "node.zone", line: 0, text: zones.text))
+    }
     if arguments.has("json") {
         Output.write(try ConfigurationCheckText.json(reading))
     } else {
         for error in reading.errors { Output.line("\(path): \(error)") }
         for warning in reading.warnings { Output.line("\(path): warning: \(warning)") }
+        if let zones, !zones.isWarning { Output.line("\(path): \(zones.text)") }
         if reading.configuration != nil {
             Output.line(
                 "\(path): fine\(reading.warnings.isEmpty ? "" : ", with \(counted(reading.warnings.count, "warning"))")"

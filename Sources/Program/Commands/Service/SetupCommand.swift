@@ -35,6 +35,7 @@ let setupCommands: [CommandSpec] = [
                 "relay-from", "NETWORK", "clients that may relay without a login; never a balancer or NAT address"),
             OptionSpec("balancer", "ADDRESS", "load balancers that pass client addresses by the PROXY protocol"),
             OptionSpec("node", "HOST", "which of the hosts this machine is (default: detected by address)"),
+            OptionSpec("zone", "NAME", "this host's site or availability zone; copies are spread over zones"),
             OptionSpec("directory", "DIR", "the directory to write the files to (default /etc/baton)"),
             OptionSpec("data", "DIR", "the data directory (default /var/lib/baton)"),
             OptionSpec("replace", nil, "discards the existing configuration and writes a new one"),
@@ -81,7 +82,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
         arguments.text("data").map(absolute) ?? existing?.data ?? "/var/lib/baton", existing?.hostname ?? ownHostName()
     )
     let sharedOption = arguments.setupOption(besides: [
-        "hosts", "node", "directory", "data", "replace", "start", "dry-run",
+        "hosts", "node", "zone", "directory", "data", "replace", "start", "dry-run",
     ])
     if let invitation, invitation.plan == nil, let sharedOption {
         throw UsageError("--\(sharedOption): a joining host gets its settings from the cluster; omit the option")
@@ -92,6 +93,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
         isAsking: base == nil && postfix == nil && !starts && !arguments.has("services")
             && isatty(STDIN_FILENO) == 1, plan: base ?? ClusterPlan())
     try options.apply()
+    options.plan.zone = arguments.text("zone") ?? existing?.plan.zone ?? ""
     let (plan, knownSecret) = (options.plan, firstLine(directory + "/cluster.secret"))
     let secret = invitation?.secret ?? knownSecret ?? SetupOptions.newSecret()
     let host = plan.hosts.isEmpty ? nil : try thisHost(of: plan.hosts, arguments.text("node") ?? existing?.host)
@@ -112,7 +114,8 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
         invitation.plan?.upstreams.flatMap(\.loginFiles).allSatisfy(options.exists) != true
     {
         (text, files) = try await JoinSettings.fetch(invitation, hostname: hostname, directory: directory) {
-            ClusterPlan(hosts: plan.hosts).configuration(of: host, directory: directory, data: data, sections: $0)
+            ClusterPlan(hosts: plan.hosts, zone: plan.zone).configuration(
+                of: host, directory: directory, data: data, sections: $0)
         }
     }
     if host != nil, secret != knownSecret { files["cluster.secret"] = Array((secret + "\n").utf8) }
@@ -160,7 +163,7 @@ private func setUp(_ arguments: Arguments) async throws -> Int32 {
             """
             once this node runs, run this on \(others) (keep it private: it contains the cluster's secret):
 
-                baton setup \(invitation.text)\(more)
+                baton setup \(invitation.text)\(plan.zone.isEmpty ? "" : " --zone ITS-ZONE")\(more)
 
             mail is accepted once \(min(3, plan.hosts.count)) nodes are connected; to wait for all nodes, run: baton wait
             """)

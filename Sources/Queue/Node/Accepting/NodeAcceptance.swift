@@ -30,7 +30,8 @@ extension Node {
         if storage.watch.isStalled || state == .stalled {
             return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
         }
-        guard let current = journals.current, isActive(current) else {
+        let isCutOff = isInMinority && mayWrite(4) && !has(.minorityAccepts)
+        guard !isCutOff, let current = journals.current, isActive(current) else {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
         if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later") }

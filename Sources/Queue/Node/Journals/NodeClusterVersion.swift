@@ -40,6 +40,12 @@ extension Node {
             let refused = "\(node) \(speaks): upgrade it first, or remove it: baton node forget \(node)"
             return effects.append(.recorded(ticket, refused: refused))
         }
+        guard version < 4 || !isInMinority else {
+            let refused =
+                "version 4 would stop mail, because it needs a majority of all nodes: start those that are down, "
+                + "or remove them with baton node forget"
+            return effects.append(.recorded(ticket, refused: refused))
+        }
         record(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "", now, &effects)
     }
 

@@ -6,7 +6,7 @@ internal import Primitives
 ///
 /// The owner sends the journal to a live node. When that copy is complete, the owner removes the lost replica and adds
 /// the new one, committing each change before the next. The same steps make a node a replica before a journal is handed
-/// over to it.
+/// over to it. An intact copy that has to move, for `baton node remove` or to spread over zones, is removed last instead.
 extension Node {
     /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`healingRounds` of its journals at once.
     private static let healingRounds = 16
@@ -34,7 +34,7 @@ extension Node {
                 }
                 // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas
                 // would be left, which is no majority.
-                let isNext = owner.replicas.count < configuration.replicas
+                let isNext = owner.replicas.count < configuration.replicas || lack.isMove
                 let set = isNext ? owner.replicas + [joining] : lack.rest
                 guard owner.isJoined(at: now.instant) || has(.joiningVotes), mayBecome(set, owner, now) else {
                     continue
@@ -83,19 +83,35 @@ extension Node {
     private struct Lack {
         var lost: ReplicaID?
         var rest: [ReplicaID]
+        /// The member's copy is intact, so it stays until the new one has a vote.
+        var isMove = false
     }
 
     private func lacks(_ set: [ReplicaID], of id: JournalID, _ now: Now) -> Lack? {
         guard set.count <= configuration.replicas else { return nil }
         if let lost = set.first(where: { isLost($0, now) }) { return Lack(lost: lost, rest: set.filter { $0 != lost }) }
-        if missingSuccessor(of: id, in: set) != nil, set.count == configuration.replicas,
-            let leaving = leastNeeded(of: set, besides: nil, now)
+        if let successor = missingSuccessor(of: id, in: set), set.count == configuration.replicas,
+            let leaving = leastNeeded(of: set + [successor], besides: successor, now)
         {
             return Lack(lost: leaving, rest: set.filter { $0 != leaving })
         }
-        // A journal from before the node joined a cluster keeps its single replica.
-        let hadMore = set.count > 1 || cluster.journals[id]?.copy.isSetShrunk == true
-        return hadMore && set.count < configuration.replicas ? Lack(lost: nil, rest: set) : nil
+        guard set.count == configuration.replicas else {
+            // Older releases assume that a journal which was opened with one replica never gets more.
+            let mayGrow = mayWrite(4) || set.count > 1 || cluster.journals[id]?.copy.isSetShrunk == true
+            return mayGrow ? Lack(lost: nil, rest: set) : nil
+        }
+        guard egress.transfers[id] == nil, let moving = memberToMove(of: set, now) else { return nil }
+        return Lack(lost: moving, rest: set.filter { $0 != moving }, isMove: true)
+    }
+
+    private func memberToMove(of set: [ReplicaID], _ now: Now) -> ReplicaID? {
+        if let leaving = set.first(where: { $0 != replica && members.leaving.contains($0) }) { return leaving }
+        guard !members.zones.isSpread(set), set.allSatisfy({ isPresent($0, now) }), !has(.zonesUnbalanced),
+            cluster.otherNodes.contains(where: {
+                !set.contains($0) && members.zones.isImproved(set, by: $0) && isCandidate($0, now)
+            })
+        else { return nil }
+        return leastNeeded(of: set, besides: nil, now)
     }
 
     /// The member to remove from a set that is too large, as after a change of `cluster.replicas`. Lost members go
@@ -112,12 +128,16 @@ extension Node {
 
     private func leastNeeded(of set: [ReplicaID], besides successor: ReplicaID?, _ now: Now) -> ReplicaID? {
         let others = set.filter { $0 != configuration.replica && $0 != successor }
-        return others.first { isLost($0, now) } ?? others.first { !isPresent($0, now) } ?? others.last
+        let crowded = others.reversed().max {
+            members.zones.count(in: set, beside: $0) < members.zones.count(in: set, beside: $1)
+        }
+        return others.first { isLost($0, now) } ?? others.first { members.leaving.contains($0) }
+            ?? others.first { !isPresent($0, now) } ?? crowded
     }
 
-    /// Whether a member's copy is lost: its node has another disk now, was forgotten, or has been silent or stalled for
-    /// `cluster.healAfter`.
-    private func isLost(_ member: ReplicaID, _ now: Now) -> Bool {
+    /// Whether a member's copy is lost: its node has another disk now, was forgotten or is being removed, or has been
+    /// silent or stalled for `cluster.healAfter`.
+    func isLost(_ member: ReplicaID, _ now: Now) -> Bool {
         if member != configuration.replica, let since = storage.stalledSince[member] {
             return now.instant - since >= configuration.healAfter
         }
@@ -126,7 +146,7 @@ extension Node {
         if cluster.otherNodes.contains(where: { $0.node == member.node && $0 != member && isLive($0, now) }) {
             return true
         }
-        if isForgotten(member, at: now) { return true }
+        if isForgotten(member, at: now) || members.leaving.contains(member) { return true }
         // Count silence only from this node's own start.
         let silence = cluster.gossip.silence(of: member, at: now.instant) ?? .days(1)
         return min(silence, now.instant - began) >= configuration.healAfter
@@ -149,9 +169,11 @@ extension Node {
     private func replacement(
         for lack: Lack, of id: JournalID, _ owner: JournalOwner, loads: inout [ReplicaID: UInt64]?, _ now: Now
     ) -> ReplicaID? {
+        let isForZones = lack.isMove && lack.lost.map { members.leaving.contains($0) } == false
         let candidates = cluster.otherNodes.filter { peer in
             isCandidate(peer, now) && owner.mayJoin(peer, at: now.instant)
-                && !lack.rest.contains { $0.node == peer.node }
+                && !lack.rest.contains { $0.node == peer.node } && !owner.replicas.contains(peer)
+                && (!isForZones || members.zones.isImproved(owner.replicas, by: peer))
         }
         if let successor = missingSuccessor(of: id, in: owner.replicas) {
             return candidates.contains(successor) ? successor : nil
@@ -160,6 +182,6 @@ extension Node {
         loads = loads ?? journalLoads
         return Opening.replacement(
             for: lack.lost, beside: lack.rest, among: candidates, load: { loads?[$0] ?? 0 },
-            zone: { text("zone", of: $0) ?? "" })
+            zones: members.zones)
     }
 }

@@ -51,10 +51,16 @@ extension Node {
         // Check this first: without a majority this function runs after every event, and `journalLoads` visits every journal.
         guard live.count > configuration.replicas / 2 else { return nil }
         let loads = journalLoads
+        let others = cluster.otherNodes
+        var count = configuration.replicas
+        if others.count + 1 < count, !has(.forgottenAwaited) {
+            let heardOf = cluster.gossip.known.filter { !isForgotten($0, at: now) }
+            count = members.replicaCount(wanted: count, among: Set((others + heardOf).map(\.node)))
+        }
         let replicas = Opening.replicas(
-            count: configuration.replicas, me: configuration.replica, known: cluster.otherNodes,
-            isAlive: { live.contains($0) && !isLeaving($0) }, load: { loads[$0] ?? 0 },
-            zone: { text("zone", of: $0) ?? "" })
+            count: count, me: configuration.replica, known: others,
+            isAlive: { live.contains($0) && !isLeaving($0) },
+            mayReturn: { !isLost($0, now) && !members.leaving.contains($0) }, load: { loads[$0] ?? 0 }, zones: zones)
         guard let replicas, replicas.count(where: { live.contains($0) }) > replicas.count / 2 else { return nil }
         return replicas
     }
@@ -69,7 +75,7 @@ extension Node {
     }
 
     func isLeaving(_ peer: ReplicaID) -> Bool {
-        if storage.stalledSince[peer] != nil { return true }
+        if storage.stalledSince[peer] != nil || members.leaving.contains(peer) { return true }
         guard let state = text("state", of: peer) else { return false }
         return [.draining, .drained, .stalled].contains(NodeStatus.State(rawValue: state))
     }

@@ -6,6 +6,8 @@ struct RecordsExchange: Sendable {
     struct Asker: Sendable {
         let ticket: Ticket
         let version: RecordVersion
+        /// After a disaster, a majority of the live nodes confirms the write.
+        let ignoresDeadNodes: Bool
     }
 
     var next: Instant
@@ -31,11 +33,13 @@ extension Node {
     }
 
     mutating func record(
-        _ ticket: Ticket, _ writes: [RecordWrite], by: String, _ now: Now, _ effects: inout [NodeEffect]
+        _ ticket: Ticket, _ writes: [RecordWrite], by: String, ignoringDeadNodes: Bool = false, _ now: Now,
+        _ effects: inout [NodeEffect]
     ) {
         do throws(RecordsError) {
             let version = try shared.records.set(writes, at: now.wall)
-            shared.exchange.askers.append(RecordsExchange.Asker(ticket: ticket, version: version))
+            shared.exchange.askers.append(
+                RecordsExchange.Asker(ticket: ticket, version: version, ignoresDeadNodes: ignoringDeadNodes))
             if let note = Note(suppressionsIn: writes, by: by) { effects.append(.note(note)) }
             recordsChanged(now, &effects)
         } catch {
@@ -63,6 +67,7 @@ extension Node {
         storeRecords(&effects)
         sendRecordDigests(&effects)
         followVersion(now, &effects)
+        reviewMembers(now)
     }
 
     private func sendRecordDigests(_ effects: inout [NodeEffect]) {
@@ -114,7 +119,8 @@ extension Node {
         guard !shared.exchange.askers.isEmpty else { return }
         let known = cluster.acquainted
         shared.exchange.askers.removeAll { asker in
-            guard shared.records.isHeld(asker.version, byMajorityOf: known) else { return false }
+            let voters = asker.ignoresDeadNodes ? known.intersection(peers.alive) : known
+            guard shared.records.isHeld(asker.version, byMajorityOf: voters) else { return false }
             effects.append(.recorded(asker.ticket, refused: nil))
             return true
         }
@@ -145,28 +151,9 @@ extension Node {
             shared.records.forget(disk)
             effects.append(.forgotten(disk))
         }
+        reviewMembers(now)
         followDrain(
             record: shared.records.value(RecordKey.drain(configuration.replica.node), at: now.wall), now, &effects)
-    }
-
-    /// `baton node forget`: removes all disks of the named node from the cluster, except one that is alive.
-    mutating func forget(_ ticket: Ticket, _ node: String, _ now: Now, _ effects: inout [NodeEffect]) {
-        let known = cluster.acquainted.filter { $0.node == node }
-        guard !known.isEmpty else { return effects.append(.recorded(ticket, refused: "no such node: \(node)")) }
-        let disks = known.subtracting(cluster.live(at: now.instant)).sorted()
-        guard let last = disks.last else {
-            return effects.append(.recorded(ticket, refused: "\(node) is still running; drain and stop it first"))
-        }
-        for disk in disks {
-            // Only the last write needs the ticket: when a majority has it, that majority has the earlier ones too.
-            let value = Array("forgotten".utf8)
-            if disk == last {
-                record(ticket, [RecordWrite(key: RecordKey.forgotten(disk), value: value)], by: "", now, &effects)
-            } else if (try? shared.records.set(RecordKey.forgotten(disk), to: value, expiry: nil, at: now.wall)) == nil
-            {
-                return effects.append(.recorded(ticket, refused: RecordsError.full(.control).description))
-            }
-        }
     }
 
     var recordsProblems: [Problem] {

@@ -120,6 +120,7 @@ package struct NodeStatus: Sendable {
     package var takeovers: [Takeover]
     /// The drains, disabled upstreams, rules and suppressions that are in force in the cluster records.
     package var drainedNodes: [String]
+    package var leavingNodes: [String] = []
     package var disabledUpstreams: [String]
     package var rules: [MailRule] = []
     package var suppressions = 0
@@ -135,6 +136,9 @@ package struct NodeStatus: Sendable {
     package var problems: [Problem]
     package var counters: NodeCounters
     package var flow = MailFlow()
+    package var zone = ""
+    /// Whether the node accepts mail only while a majority of the members is alive.
+    package var needsMajority = false
 }
 
 /// Monotonic counters since the start of the process.
@@ -186,13 +190,15 @@ extension Node {
             destinationsDeferred: waits.destinations.limitedCount, parked: waits.destinations.parkedCount,
             journals: journalStatuses(at: now), peers: peerStatuses(at: now), takeovers: statistics.takeovers,
             drainedNodes: recordedNames(prefix: "drain/", at: now),
+            leavingNodes: members.leaving.map(\.node).sorted(),
             disabledUpstreams: recordedNames(prefix: RecordKey.upstream, suffix: "/off", at: now),
             rules: rulesInForce(at: now), suppressions: shared.suppressions.count, versions: shared.versions,
             bans: banCount(at: now),
             replicas: replicasOfNext(now)?.count ?? 0,
             diskFree: storage.disk.free, diskTotal: storage.disk.total,
             problems: problems(queue, at: now),
-            counters: allCounters, flow: flow.report(with: count.overdue, limit: timeToLeave, at: now.instant))
+            counters: allCounters, flow: flow.report(with: count.overdue, limit: timeToLeave, at: now.instant),
+            zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
     }
 
     private var allCounters: NodeCounters {

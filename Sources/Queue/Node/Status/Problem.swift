@@ -46,6 +46,7 @@ package struct Problem: Hashable, Sendable {
         case packetLoss = "packet-loss"
         case clock
         case copyLacking = "copy-lacking"
+        case zoneAtRisk = "zone-at-risk"
         case singleCopy = "single-copy"
         case nodeDrained = "node-drained"
         case upstreamOff = "upstream-off"

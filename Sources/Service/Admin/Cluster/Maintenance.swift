@@ -1,7 +1,9 @@
 internal import AdminTypes
+internal import Cluster
 internal import ClusterStatus
 internal import FoundationEssentials
 internal import HTTP
+internal import Node
 internal import NodeServices
 internal import Primitives
 
@@ -55,28 +57,64 @@ extension AdminAPI {
             guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
             return DoneAnswer(text: "\(node) is not drained")
         }
-        try await confirm(services.records.record("drain/\(node)", nil), as: .init(node), request)
+        let outcome =
+            MembershipGuard(status).isLeaving(node)
+            ? await services.records.write(
+                [Node.removalKey(node), "drain/\(node)"].map { RecordWrite(key: $0, value: nil) }, by: "")
+            : await services.records.record("drain/\(node)", nil)
+        try await confirm(outcome, as: .init(node), request)
         return DoneAnswer(text: "\(node) is back in service")
     }
 
-    /// Removes a node permanently, so that the others stop waiting for it. Refuses a running node, which would rejoin immediately.
+    /// Takes the next step of a node's removal. The client repeats the request until `done` is true.
+    func remove(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+        let (status, body) = (await status(request), try commandBody(request))
+        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        let (later, known) = (body.with ?? [], status.nodes.map(\.name))
+        if let stranger = later.first(where: { !known.contains($0) }), !Ensure.isRequested {
+            throw AdminAPI.unknown(stranger, status)
+        }
+        let check = MembershipGuard(status)
+        let objection = check.objection(toRemoving: [node] + later.filter(known.contains))
+        guard check.isLeaving(node) else {
+            if let objection { throw ServiceError("\(node) was not removed: \(objection)", .conflict) }
+            let writes = [
+                RecordWrite(key: Node.removalKey(node), value: Array(found.disk.utf8)),
+                RecordWrite(key: "drain/\(node)", value: value(request, status)),
+            ]
+            try await confirm(services.records.write(writes, by: ""), as: .init("\(node), begun"), request)
+            return DoneAnswer(
+                done: false, text: "moving the copies of \(node) to the other nodes", silent: status.silent)
+        }
+        if node == status.from, let objection { throw ServiceError(objection, .conflict) }
+        if let waiting = objection ?? check.remainingWork(on: node) {
+            return DoneAnswer(done: false, text: "waiting: \(waiting)", silent: status.silent)
+        }
+        try await confirm(services.records.forget(node, acceptsLoss: false), as: .init(node), request)
+        let stop = found.alive ? "; now run there: systemctl disable --now baton" : ""
+        return DoneAnswer(text: "\(node) was removed from the cluster\(stop)")
+    }
+
+    /// Removes a node that is gone, so that the others stop waiting for it.
     func forget(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await status(request)
-        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
-        guard !found.alive else {
-            throw ServiceError(
-                "\(node) is still running; drain and stop it first: "
-                    + "baton drain \(node), systemctl stop baton (on \(node))",
-                .conflict)
+        guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        // Released clients may send any body.
+        let acceptsLoss = (try? commandBody(request))?.acceptLoss == true
+        if let objection = MembershipGuard(status).objection(toForgetting: node, acceptsLoss: acceptsLoss) {
+            throw ServiceError(objection, .conflict)
         }
-        let only = status.journals.filter { journal in
-            journal.holdsMail && journal.copies.allSatisfy { $0.node == node || $0.lost }
-        }
-        try await confirm(services.records.forget(node), as: .init(node), request)
-        let lost = only.isEmpty ? "" : "; \(only.count) journals had their only copy on its disk"
+        try await confirm(services.records.forget(node, acceptsLoss: acceptsLoss), as: .init(node), request)
+        let stuck =
+            status.journals.contains(where: \.hasLostMajority)
+            ? "; some journals lack a majority: baton journal salvage" : ""
         return DoneAnswer(
-            done: true, text: "\(node) was removed from the cluster\(lost)", silent: status.silent.filter { $0 != node }
-        )
+            done: true, text: "\(node) was removed from the cluster\(stuck)",
+            silent: status.silent.filter { $0 != node })
+    }
+
+    private func commandBody(_ request: HTTPRequest) throws(ServiceError) -> CommandBody {
+        request.body.isEmpty ? CommandBody() : try request.json(like: #"{"with": ["b"], "reason": "too many hosts"}"#)
     }
 
     // MARK: The cluster

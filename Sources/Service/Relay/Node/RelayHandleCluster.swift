@@ -91,8 +91,8 @@ extension RelayHandle {
         await commit { .producer($0, request) }
     }
 
-    package func forget(_ node: String) async -> RecordOutcome {
-        await commit { .forget($0, node) }
+    package func forget(_ node: String, acceptsLoss: Bool) async -> RecordOutcome {
+        await commit { .forget($0, node, acceptsLoss: acceptsLoss) }
     }
 
     /// Declares disks permanently lost, so that their journals continue without them.

@@ -19,6 +19,7 @@ import { markRegionsStale, refreshRegions } from "./live.js";
  * @property {{acceptedShare: number, inTimeShare: number}} outcome
  * @property {QueueStatus} queue
  * @property {{wanted: number, fewest: number, mayFail: number, nodes: number, liveNodes: number}} copies
+ * @property {{mayFail: boolean}} [zones]
  * @property {UpstreamStatus[]} upstreams
  * @property {NodeStatus[]} nodes
  * @property {string[]} drainedNodes

@@ -79,6 +79,7 @@ async function load() {
       "Cluster": status.cluster,
       "Live nodes": `${copies.liveNodes} of ${copies.nodes}`,
       "Nodes that may fail": formatCount(copies.mayFail),
+      ...status.zones && { "Zones that may fail": status.zones.mayFail ? "1" : "0" },
       "Copies of the queue": `${copies.fewest} of ${copies.wanted}`,
       "Accepted/s": formatDecimal(nodes.reduce((sum, node) => sum + (node.acceptedPerSecond ?? 0), 0)),
       "Sent/s": formatDecimal(nodes.reduce((sum, node) => sum + (node.sentPerSecond ?? 0), 0)),

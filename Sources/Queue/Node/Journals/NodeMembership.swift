@@ -1,0 +1,81 @@
+internal import Cluster
+internal import Journal
+package import Primitives
+
+/// Changes of the cluster's members (`protocol.md`, 'Members').
+extension Node {
+    /// The key of the record that moves a node's copies away. Its value is the disk's id, so a later disk is not affected.
+    package static func removalKey(_ node: String) -> String { "remove/\(node)" }
+
+    /// Whether this node may have missed a confirmed change, such as a revocation. A standalone node ignores former peers.
+    var isInMinority: Bool {
+        !members.hasMajority && !configuration.isStandalone
+    }
+
+    var zones: Zones {
+        Zones((cluster.otherNodes + [replica]).reduce(into: [:]) { $0[$1] = text("zone", of: $1) })
+    }
+
+    mutating func reviewMembers(_ now: Now) {
+        let others = cluster.otherNodes
+        members.count(others, alive: peers.alive)
+        members.read(shared.records, about: others + [replica], at: now.wall)
+        members.place(in: zones)
+    }
+
+    /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
+    mutating func forget(
+        _ ticket: Ticket, _ node: String, acceptsLoss: Bool, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
+        func refuse(_ reason: String) { effects.append(.recorded(ticket, refused: reason)) }
+        let known = cluster.acquainted.filter { $0.node == node }
+        guard !known.isEmpty else { return refuse("no such node: \(node)") }
+        let disks = known.subtracting(Set(cluster.live(at: now.instant)).subtracting(members.leaving)).sorted()
+        guard !disks.isEmpty else { return refuse("\(node) is still running; run: baton node remove \(node)") }
+        guard members.hasMajority || acceptsLoss || has(.minorityForgets) else {
+            return refuse("nothing was done, because this node reaches no majority; see baton status")
+        }
+        var writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Array("forgotten".utf8)) }
+        if !members.leaving.isDisjoint(with: disks) {
+            writes += [Node.removalKey(node), RecordKey.drain(node)].map { RecordWrite(key: $0, value: nil) }
+        }
+        record(ticket, writes, by: "", ignoringDeadNodes: acceptsLoss, now, &effects)
+    }
+}
+
+/// Lets journals continue on their remaining copies after an operator confirms that a majority of their disks is permanently lost
+/// (`protocol.md`, 'Lost majority'). This loses the frames that only those disks had, but without it the journals would never get
+/// an owner again.
+extension Node {
+    /// The value of a forgotten disk's record if the disk also no longer counts towards majorities.
+    private static let givenUp = Array("given up".utf8)
+
+    mutating func giveUp(_ ticket: Ticket, _ disks: [ReplicaID], _ now: Now, _ effects: inout [NodeEffect]) {
+        let live = cluster.live(at: now.instant)
+        if let alive = disks.first(where: live.contains) {
+            return effects.append(
+                .recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
+        }
+        let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.givenUp) }
+        record(ticket, writes, by: "", ignoringDeadNodes: true, now, &effects)
+    }
+
+    /// Tells the core which disks were given up. This is read from cluster records, so it survives restarts and reaches
+    /// all nodes.
+    mutating func applyGivenUpDisks(_ now: Now, _ effects: inout [NodeEffect]) {
+        for id in cluster.journals.keys {
+            let disks = (cluster.journals[id]?.replicas ?? []).filter {
+                shared.records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
+            }
+            if !disks.isEmpty { run(.giveUp(id, Set(disks)), now, &effects) }
+        }
+    }
+}
+
+extension Node {
+    /// Messages whose last attempt has no outcome in this node's copies of these journals: they may have been delivered.
+    package func undecidedMessages(in journals: Set<JournalID>) -> [MessageID] {
+        journals.flatMap { unfinished(in: $0) }.filter { queue.hasOpenAttempt($0) }
+            .map { queue[$0].id }.sorted()
+    }
+}

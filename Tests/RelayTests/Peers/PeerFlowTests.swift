@@ -36,8 +36,11 @@ struct PeerFlowTests {
         }
     }
 
-    @Test("64 MiB of copies under way do not delay a pulse by more than what the connection holds")
-    func bulk() async throws {
+    @Test(
+        "64 MiB of copies under way delay a pulse or a vote only by what the connection holds",
+        arguments: [false, true])
+    func bulk(isVote: Bool) async throws {
+        let urgent = isVote ? .answer(Answer(id: ULID(high: 1, low: 1), part: 0, hasMore: false, what: [1])) : pulse
         try await onLoop { loop in
             let a = try TestPeers("a", on: loop) { $0.limits.queued = 128 << 20 }
             let raw = try await RawPeer(a, on: loop)
@@ -48,18 +51,18 @@ struct PeerFlowTests {
             let total = 256
             for _ in 0..<total { a.peers.send(append(256 << 10), to: id) }
             var appends = 0
-            // In messages of 256 KiB: how many came between the sending of a pulse and its coming.
+            // In messages of 256 KiB: how many came between the sending of the urgent one and its coming.
             var delays: [Int] = []
             var sentAt: Int?
             while appends < total || sentAt != nil {
                 guard case .message(let message)? = try await raw.next() else { throw TestFailure("it ended") }
-                if message == pulse {
+                if message == urgent {
                     delays.append(appends - (sentAt ?? 0))
                     sentAt = nil
                 } else {
                     appends += 1
                     if appends % 32 == 16 {
-                        a.peers.send(pulse, to: id)
+                        a.peers.send(urgent, to: id)
                         sentAt = appends
                     }
                 }

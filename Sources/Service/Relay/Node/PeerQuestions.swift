@@ -16,6 +16,8 @@ final class PeerQuestions {
     static let longest = 1536 << 20
     /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
     static let window = 1 << 20
+    /// A response up to this size, such as a vote, overtakes journal data.
+    static let urgent = 32 << 10
     /// The most requests handled concurrently. Further ones are dropped, and their senders retry.
     static let concurrent = 256
     static let look = Duration.milliseconds(100)
@@ -169,7 +171,9 @@ final class PeerQuestions {
         var sent = 0
         repeat {
             // Send a long response only as fast as the peer reads it.
-            while let queued = host.peers?.queued(to: peer), queued > PeerQuestions.window {
+            while answer.count > PeerQuestions.urgent, let queued = host.peers?.queued(to: peer),
+                queued > PeerQuestions.window
+            {
                 guard Clock.instant() < deadline, !host.isStopped else { return }
                 do { try await host.loop.sleep(until: Clock.instant() + .milliseconds(5)) } catch { return }
             }

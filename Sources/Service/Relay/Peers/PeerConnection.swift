@@ -5,7 +5,7 @@ internal import Primitives
 /// A connection to a peer, after the exchange of `Hello` messages. Confined to the loop.
 ///
 /// Messages of one loop turn are sent in one write. Under backpressure they wait in two queues, and *bulk* messages (journal data,
-/// query responses) have the lower priority. So a heartbeat or acknowledgement waits behind at most `window` + one frame + `unsent`
+/// long responses) have the lower priority. So a heartbeat or acknowledgement waits behind at most `window` + one frame + `unsent`
 /// bytes. Each queue is FIFO, so a journal's appends arrive in order; the protocol tolerates reordering between the queues. A
 /// second connection for bulk messages would cost a system call per turn.
 final class PeerConnection {
@@ -202,7 +202,8 @@ extension Message {
     /// Whether the message may be large and is not urgent.
     var isBulk: Bool {
         switch self {
-        case .append, .fetched, .answer: true
+        case .append, .fetched: true
+        case .answer(let answer): answer.part > 0 || answer.what.count > PeerQuestions.urgent
         default: false
         }
     }

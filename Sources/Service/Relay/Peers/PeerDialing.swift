@@ -20,13 +20,21 @@ extension Peers {
 
     /// Connects to an address. `peer` is the node expected there, if known.
     func dial(_ address: HostPort, for peer: ReplicaID?, limits: Limits.Dial) async -> Dialed {
-        let targets: [SocketAddress]
         do throws(ResolveError) {
             // One host name may resolve to several nodes.
-            targets = shuffled(try await resolve(address))
+            return await dial(address, at: shuffled(try await resolve(address)), for: peer, limits: limits)
         } catch {
-            return .hung(error.description)
+            // The name service may be down while the peer is still where it was.
+            guard let last = peer.flatMap({ peers[$0]?.endpoint }),
+                case .greeted(let met) = await dial(address, at: [last], for: peer, limits: limits)
+            else { return .hung(error.description) }
+            return .greeted(met)
         }
+    }
+
+    private func dial(_ address: HostPort, at targets: [SocketAddress], for peer: ReplicaID?, limits: Limits.Dial) async
+        -> Dialed
+    {
         let connection: Connection
         switch await connect(to: targets, within: limits.connect) {
         case .failure(let failure): return failure.result

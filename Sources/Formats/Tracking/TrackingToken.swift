@@ -70,14 +70,25 @@ package struct TrackingKeys: Sendable {
         return "/\(token.kind.rawValue)/" + Base64.encodeForURL(key.prefix(Self.idSize) + sealed)
     }
 
-    /// Nil for a forged or damaged link.
-    package func token(at path: String) -> TrackingToken? {
+    private static func parts(of path: String) -> (kind: String, bytes: [UInt8])? {
         // Use only the last two segments, because a load balancer may leave a prefix in the path.
         let segments = Array(path.split(bytes: "/").suffix(2))
         // Ignore anything from `&` on: templates written for a provider whose links have a query may append `&utm_source=…`.
         guard segments.count == 2, let bytes = Base64.decode(fromURL: String(segments[1].prefix { $0 != "&" })),
             bytes.count > Self.idSize + Self.tagSize
         else { return nil }
+        return (segments[0], bytes)
+    }
+
+    /// Whether this is a link of a key that is not among these.
+    package func lacksKey(for path: String) -> Bool {
+        guard let (_, bytes) = Self.parts(of: path) else { return false }
+        return !keys.contains { $0.starts(with: bytes.prefix(Self.idSize)) }
+    }
+
+    /// Nil for a forged or damaged link.
+    package func token(at path: String) -> TrackingToken? {
+        guard let (kind, bytes) = Self.parts(of: path) else { return nil }
         let sealed = bytes.dropFirst(Self.idSize)
         let (tag, text) = (Array(sealed.prefix(Self.tagSize)), Array(sealed.dropFirst(Self.tagSize)))
         for key in keys where key.starts(with: bytes.prefix(Self.idSize)) {
@@ -85,7 +96,7 @@ package struct TrackingKeys: Sendable {
             guard let plain = Self.siv(encrypting: false, text, tag: tag, key: key),
                 let token = try? TrackingToken(plain)
             else { continue }
-            return token.kind.rawValue == segments[0] ? token : nil
+            return token.kind.rawValue == kind ? token : nil
         }
         return nil
     }

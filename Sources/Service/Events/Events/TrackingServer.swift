@@ -67,6 +67,8 @@ private final class TrackingService: HTTPService {
         ),
     ]
 
+    private static var notYet: HTTPResponse { .text("Please try again in a minute.\n", status: 503) }
+
     let settings: Mutex<Configuration.Tracking>
     private let services: NodeServices
     private let broadcasts: BroadcastHost
@@ -97,13 +99,17 @@ private final class TrackingService: HTTPService {
         }
         // A node with a new disk has no tracking keys until it has replicated them from the other nodes.
         guard let events = known.withLock({ $0 }), let keys = events.trackingKeys.keys, !keys.isEmpty else {
-            return .text("Please try again in a minute.\n", status: 503)
+            return TrackingService.notYet
         }
         // Balancers must check this instead of the admin API's `/readyz`, because redirects work even without a majority.
         if request.path == "/healthz" {
+            if events.trackingKeys.isFetching { return TrackingService.notYet }
             return clients.isDraining ? .readiness("draining\n", status: 404) : .readiness("ok\n", status: 200)
         }
-        guard let token = keys.token(at: request.path) else { return .text("This link is not valid.\n", status: 404) }
+        guard let token = keys.token(at: request.path) else {
+            return events.trackingKeys.isComplete || !keys.lacksKey(for: request.path)
+                ? .text("This link is not valid.\n", status: 404) : TrackingService.notYet
+        }
         switch (token.kind, request.method) {
         case (.open, "GET"):
             record(.opened, token, request, in: events.log)

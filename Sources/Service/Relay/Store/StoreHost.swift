@@ -40,7 +40,9 @@ final class StoreHost {
         host.loop.spawnLocal {
             repeat {
                 await store.tick(peers: host.peerNames)
-                keys.review(needsKey: host.eventSettings.withLock { $0.isTrackingOn })
+                keys.review(
+                    needsKey: host.eventSettings.withLock { $0.isTrackingOn }, isStoreBehind: self.suppressions.isBehind
+                )
             } while await host.pause(StoreHost.tickInterval)
         }
         suppressions.isBehind = !host.hasLiveMajority

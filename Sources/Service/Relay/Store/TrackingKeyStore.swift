@@ -8,19 +8,33 @@ package import Tracking
 
 /// The keys of tracking links, kept in the store and therefore in backups. They are never deleted, so that old links keep working.
 package final class TrackingKeyStore: Sendable {
+    private struct State {
+        var keys: TrackingKeys?
+        var isCreating = false
+        var isComplete = false
+        /// The disk had no key at the start, and has not caught up since.
+        var isNew = false
+    }
+
     static let collection = "tracking-keys"
 
     private let store: Store
-    private let state = Mutex<(keys: TrackingKeys?, isCreating: Bool)>((nil, false))
+    private let state = Mutex(State())
 
     init(_ store: Store) { self.store = store }
 
     /// Nil until the keys are loaded.
     package var keys: TrackingKeys? { state.withLock { $0.keys } }
+    /// Whether `keys` has all the cluster's keys, so that a link which matches none is invalid.
+    package var isComplete: Bool { state.withLock { $0.isComplete } }
+    /// Whether a new disk is still fetching the keys.
+    package var isFetching: Bool { state.withLock { $0.isNew } }
 
     /// Loads the keys or creates the first one, retrying after failures. Several nodes may each create one, which is harmless.
-    func review(needsKey: Bool) {
-        guard let keys else { return load() }
+    func review(needsKey: Bool, isStoreBehind: Bool) {
+        if isStoreBehind { state.withLock { $0.isComplete = false } }
+        guard let keys else { return load(isComplete: !isStoreBehind) }
+        if !isStoreBehind, !isComplete { load(isComplete: true) }
         guard needsKey, keys.isEmpty, !state.withLock({ exchange(&$0.isCreating, with: true) }) else { return }
         Task(executorPreference: TaskPool.shared) { [self] in
             // The store logs a failure, and `status` shows it.
@@ -29,12 +43,16 @@ package final class TrackingKeyStore: Sendable {
         }
     }
 
-    func load() {
+    func load(isComplete: Bool = false) {
         Task(executorPreference: TaskPool.shared) { [self] in
             _ = await store.read { [self] file throws(DatabaseError) in
                 let entries = try file.scan(TrackingKeyStore.collection, after: "", limit: 100_000, at: Clock.wall())
                     .entries
-                state.withLock { $0.keys = TrackingKeys(entries.map(\.value)) }
+                state.withLock { state in
+                    if state.keys == nil { state.isNew = entries.isEmpty }
+                    state.keys = TrackingKeys(entries.map(\.value))
+                    if isComplete { (state.isComplete, state.isNew) = (true, false) }
+                }
             }
         }
     }

@@ -62,6 +62,12 @@ extension Configuration {
                 upstreams.compactMap(\.feedback).map { line($0.secretFile) + whole($0.publicKeyFile) }
             ),
         ]
+        // Each node gets its own access tokens, and may have its own refresh token.
+        let logins = upstreams.flatMap { upstream in
+            (upstream.login?.files ?? []).filter { !$0.key.lowercased().hasSuffix("tokenfile") }
+                .map { "\(upstream.name) \(line($0.path))" }
+        }
+        if !logins.isEmpty { files.append(("upstreams.passwordFile", logins)) }
         if admin.listen != nil {
             files.append(
                 ("admin.tokenFile", [line(admin.tokenFile)] + admin.users.map { "\($0.name) \(line($0.tokenFile))" }))

@@ -31,7 +31,9 @@ final class UpstreamChecker: Sendable {
                 // `upstream-secret-unusable` reports a file that cannot be read.
                 hasher.combine(upstream.login?.files.map { try? SecretFile.readText($0.path) })
                 let digest = hasher.finalize()
-                if digests.updateValue(digest, forKey: upstream.name) ?? digest != digest {
+                let previous = digests.updateValue(digest, forKey: upstream.name)
+                if previous != digest, upstream.login != nil { await relay.describeSecrets() }
+                if previous ?? digest != digest {
                     await relay.read { node, _ in node.checkAgain(upstream.name) }
                 }
             }

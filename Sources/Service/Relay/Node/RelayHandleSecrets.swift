@@ -1,8 +1,15 @@
+internal import Configuration
 internal import Node
 internal import Platform
 internal import Routing
 
 extension RelayHandle {
+    /// Publishes the configuration's checksums again, because a password file has changed without a reload.
+    package func describeSecrets() async {
+        let description = presentConfiguration.gossip
+        await onLoop { [host] in host.describe(description) }
+    }
+
     /// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.
     func secretFileProblems() -> [Problem] {
         presentConfiguration.upstreams.compactMap { upstream in

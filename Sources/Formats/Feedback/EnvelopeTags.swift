@@ -47,6 +47,8 @@ package struct EnvelopeTags: Sendable {
     private let templates: [Template]
     private let keys: [[UInt8]]
 
+    package var signingKey: [UInt8]? { keys.first }
+
     /// - Parameters:
     ///   - secrets: The first one signs new tags, and all are accepted.
     ///   - senders: Each upstream's `envelopeSender`. A sender without a valid `{id}` is ignored.
@@ -95,14 +97,16 @@ package struct EnvelopeTags: Sendable {
     // MARK: Verifying tags
 
     /// Nil if the address does not have the form of any upstream's tagged sender.
-    package func read(_ address: Address, at now: WallTime) -> Reading? {
+    ///
+    /// - Parameter formerKeys: Keys that signed earlier, or sign on other nodes.
+    package func read(_ address: Address, formerKeys: [[UInt8]] = [], at now: WallTime) -> Reading? {
         var matchesTemplate = false
         for template in templates {
             guard let bytes = tag(in: address.bytes, template) else { continue }
             matchesTemplate = true
             let content = Array(bytes.prefix(EnvelopeTags.payloadLength))
             let given = Array(bytes.dropFirst(EnvelopeTags.payloadLength))
-            for key in keys {
+            for key in keys + formerKeys {
                 guard constantTimeEqual(code(key, content, template.upstream), given) else { continue }
                 return reading(content, template.upstream, now)
             }

@@ -8,7 +8,7 @@ extension NodeHost {
 
     package func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply {
         guard let address = envelope.recipients.first, let desk = feedback else { return .onlyReports }
-        guard case .valid(let tag)? = desk.tags?.read(address, at: Clock.wall()) else { return .noSuchReportAddress }
+        guard let tag = TagKeys.tag(in: address, on: self) else { return .noSuchReportAddress }
         // Parsed off the loop, because the client controls how long that takes.
         let report = await reader.run {
             ReceivedReport(message: DotStuffing.unstuffed(content), hasNullSender: envelope.reversePath == nil)
@@ -25,8 +25,7 @@ extension NodeHost {
     }
 
     package func reportAddressReply(for address: Address) -> Reply? {
-        if case .valid? = feedback?.tags?.read(address, at: Clock.wall()) { return nil }
-        return .noSuchReportAddress
+        TagKeys.tag(in: address, on: self) == nil ? .noSuchReportAddress : nil
     }
 }
 

@@ -117,6 +117,7 @@ package final class NodeHost: @unchecked Sendable {
         guard feedback == nil else { return }
         feedback = desk
         desk.start(with: self, pipeline)
+        loop.spawnLocal { await TagKeys.keep(for: desk, on: self) }
     }
 
     func stop() {

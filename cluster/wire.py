@@ -11,7 +11,8 @@ it answers with a line that says how many frames passed and were lost.
 
   [{"from": "a", "to": "b", "loss": 1}, {"from": "b", "to": "c", "loss": 0.1, "delay": 0.2}]
 
-A rule with "ports" applies only to TCP segments from or to one of these ports.
+A rule with "ports" applies only to TCP segments from or to one of these ports, and one with "longer" only to frames
+of more bytes.
 """
 
 import heapq
@@ -97,6 +98,8 @@ class Wire:
     def forward(self, name, other, frame):
         rule = self.rules.get((name, other))
         if rule and "ports" in rule and tcp_ports(frame).isdisjoint(rule["ports"]):
+            rule = None
+        if rule and len(frame) - HEADER <= rule.get("longer", 0):
             rule = None
         if rule and rule.get("loss") and self.chance.random() < rule["loss"] or len(self.late) > QUEUE_LIMIT:
             self.lost += 1

@@ -181,6 +181,28 @@ def packet_loss():
         until(lambda: not cluster.problems(), "the problem ends", 60)
 
 
+@declare("all", needs="root")
+def large_packets_lost():
+    """while a node gets only small packets, no node may fail, although that one keeps reconnecting"""
+    set_rules = runpy.run_path(f"{ROOT}/cluster/wire.py")["set_rules"]
+    with Stage() as stage:
+        cluster = Scripts(stage, "--network", "namespaces")
+        cluster.await_whole()
+        set_rules(cluster.directory, [{"from": name, "to": "c", "loss": 1, "longer": 1400} for name in "ab"])
+        subprocess.run(["ip", "netns", "exec", f"baton-{cluster.port}-out", BATON, "send", "--count", "1", "--size",
+                        "8KiB", "--server", f"10.77.0.1:{cluster.port + 1}"], check=True, capture_output=True)
+
+        def status():
+            return json.loads(cluster.run("baton", "status", "--json", status=None))
+
+        until(lambda: any(copy.get("behind") for one in status()["journals"] for copy in one["copies"]), "c is behind")
+        for _ in range(20):
+            check(status()["copies"]["mayFail"] == 0, "a node may fail")
+            cluster.run("baton", "drain", "--check", "b", status=1)
+        set_rules(cluster.directory, [])
+        cluster.await_whole()
+
+
 @declare("all")
 def blocked_log():
     """a log reader that stops reading is reported and delays no mail"""
@@ -199,4 +221,4 @@ def blocked_log():
 
 if __name__ == "__main__":
     main(stalled_disk, rejected_reload, damaged_databases, wrong_clock, slow_disks, exhausted_descriptors, packet_loss,
-         blocked_log)
+         large_packets_lost, blocked_log)

@@ -19,7 +19,8 @@ struct AdminRoutesTests {
         #expect(
             names { $0.access == .role(.administer) } == [
                 "POST alerts", "POST alerts/{name}/remove",
-                "POST nodes/{name}/forget", "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
+                "POST nodes/{name}/forget", "POST nodes/{name}/remove",
+                "POST salvage", "POST reload", "POST cluster/finalize", "POST queue/import",
                 "POST config/apply", "POST config/rollback", "POST config/reload",
                 "POST keys/rotate", "POST users/rotate",
                 "POST mail/erase", "POST keys", "POST keys/remove", "POST backup", "GET backup/{part}", "POST restore",

@@ -130,7 +130,7 @@ struct ClusterStatusTests {
             status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has connected to 2 more"))
     }
 
-    @Test("one that was forgotten may be missed by the next journal, not by those that are open")
+    @Test("after a node is forgotten, mail is accepted with fewer copies")
     func forgotten() async throws {
         let cluster = FixedCluster()
         cluster.kill("c")
@@ -145,7 +145,7 @@ struct ClusterStatusTests {
         #expect(status.nodes.map(\.name) == ["a", "b"])
         #expect(status.summary == "degraded: accepting and delivering · every message on 2 disks · 0 nodes may fail")
         #expect(status.problems.map(\.name) == ["too-few-nodes", "copy-lacking"])
-        #expect(status.problems[0].effect.hasPrefix("open journals still accept mail"))
+        #expect(status.problems[0].effect == "new mail gets 2 copies instead of 3")
     }
 
     @Test("one that is alive but does not answer is named, and not waited for")
@@ -173,6 +173,21 @@ struct ClusterStatusTests {
         let status = try await status(cluster)
         #expect(status.verdict == .degraded && status.copies.mayFail == 0)
         #expect(status.problems.map(\.name) == ["none-may-fail", "partition"])
+    }
+
+    @Test("a copy that lags is a problem if that lasts, whatever the bytes", arguments: [true, false])
+    func laggingCopy(lasts: Bool) async throws {
+        let (cluster, members) = (FixedCluster(), ["a", "b", "c"].map { FixedSource.replica($0) })
+        cluster["a"].state.withLock {
+            var journal = FixedSource.journal(
+                9, .owner, owner: members[0], on: members, behind: ["c": lasts ? 1 : 8 << 20])
+            journal.copies[2].isBehind = lasts
+            $0.status.journals.append(journal)
+        }
+        let status = try await status(cluster)
+        #expect(status.copies.mayFail == 0)
+        #expect(status.problems.map(\.name) == (lasts ? ["none-may-fail"] : []))
+        #expect(DrainCheckAnswer(status.nodes[1], status).safe == !lasts)
     }
 
     @Test("a node with a stalled disk counts as failed")

@@ -1,0 +1,95 @@
+import Cluster
+import ClusterStatus
+import Node
+import Primitives
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+@Suite("members and possible duplicates", .timeLimited)
+struct MembershipTests {
+    private func cluster(nodes: Int, holds: Bool = false) -> Simulation {
+        Simulation.threeNodes { plan in
+            (plan.nodes, plan.createsNewDisks) = (nodes, true)
+            if holds { plan.configuration.uncertain = .hold }
+        }
+    }
+
+    private func isMarked(_ id: MessageID, in simulation: Simulation) -> Bool {
+        simulation.oracle.messages[id]?.recipients.contains(where: \.isMarked) == true
+    }
+
+    @Test("a retry after a lost reply is listed at any node", arguments: 0..<scaled(2, full: 5))
+    func lostReply(node: Int) {
+        let simulation = Simulation.replyLostInNetwork(retryAt: node)
+        #expect(simulation.violation == nil && simulation.sentTwice == 1)
+    }
+
+    @Test("waiting mail is neither listed nor held after takeovers")
+    func ordinaryTakeover() throws {
+        let simulation = cluster(nodes: 3, holds: true)
+        simulation.set("up1", [.refuseConnect: 1])
+        let id = try #require(simulation.send(to: ["r@example.net"]))
+        for _ in 0..<2 {
+            simulation.run(for: .seconds(3))
+            let owner = try #require(simulation.owner(of: id))
+            simulation.kill(owner)
+            simulation.run(for: .seconds(1))
+            simulation.start(owner)
+        }
+        #expect(simulation.message(id)?.isUncertain == false && !isMarked(id, in: simulation))
+        #expect(simulation.clusterStatus(at: simulation.owner(of: id) ?? 0)?.queue.held == 0)
+    }
+
+    @Test("a refused message that is sent again elsewhere is listed, or held", arguments: [false, true])
+    func refusedAndRetried(holds: Bool) throws {
+        let simulation = cluster(nodes: 5, holds: holds)
+        let journal = try #require(simulation.status(of: 0)?.journals.first { $0.role == .owner })
+        let holders = journal.copies.map(\.replica)
+        let frozen = simulation.machines.dropFirst().filter { holders.contains($0.replica) }
+        let other = try #require(simulation.machines.first { !holders.contains($0.replica) })
+        for machine in frozen { simulation.pause(machine.index, for: .seconds(6)) }
+        let id = try #require(simulation.send(to: ["r@example.net"], mayStream: false))
+        simulation.run(for: .seconds(4))
+        simulation.sendAgain(id, at: other.index)
+        simulation.run(for: .seconds(8))
+        #expect(isMarked(id, in: simulation) && simulation.violation == nil)
+        #expect(simulation.totals.deliveries == (holds ? 1 : 2))
+    }
+
+    @Test("a node that reaches the majority only through one peer keeps accepting")
+    func partialPartition() throws {
+        let simulation = cluster(nodes: 5)
+        let journal = try #require(simulation.status(of: 0)?.journals.first { $0.role == .owner })
+        for other in 1..<5 where simulation.machines[other].replica != journal.copies.last?.replica {
+            (simulation.network.isCut[0][other], simulation.network.isCut[other][0]) = (true, true)
+        }
+        simulation.run(for: .seconds(5))
+        let id = try #require(simulation.send(to: ["r@example.net"]))
+        simulation.run(for: .seconds(1))
+        #expect(simulation.deliveries(of: id) == 1)
+    }
+
+    @Test("version 4 is refused only while it would stop mail")
+    func finalizing() {
+        let simulation = Simulation.threeNodes { $0.nodes = 5 }
+        for node in 2..<5 { simulation.kill(node) }
+        simulation.run(for: .seconds(3))
+        #expect(simulation.finalize(4, at: 0)?.contains("would stop mail") == true)
+        simulation.start(2)
+        simulation.run(for: .seconds(3))
+        #expect(simulation.status()?.needsMajority == false)
+        #expect(simulation.finalize(4, at: 0) == nil)
+        simulation.run(for: .seconds(3))
+        #expect(simulation.status()?.needsMajority == true)
+    }
+
+    @Test(
+        "each safeguard is missed", .fullOnly,
+        arguments: [
+            "minority-accepts", "minority-forgets", "forgotten-awaited", "zones-unbalanced", "unanswered-unlisted",
+            "twin-unlisted",
+        ])
+    func mutants(_ name: String) { #expect(Simulation.scenario(without: name)?.violation != nil) }
+}

@@ -32,6 +32,7 @@ baton=${BATON_BINARY:-$root/.build/release/baton}
     upstreams=()
     tests=()
     uncertain=resend
+    zones=0
     test_delay=0ms
     network=loopback
     balancer=no

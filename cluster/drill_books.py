@@ -9,7 +9,7 @@ import re
 
 LINE = re.compile(r"^(\d{4}-\d\d-\d\dT[\d:.]+)Z (\S+) ?(.*)$")
 FIELD = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*"|\S*)')
-QUIET = {"accepted", "result", "done", "refused"}
+QUIET = {"accepted", "result", "done", "refused", "possible-duplicate"}
 
 
 def arrivals(directory):
@@ -42,20 +42,19 @@ def seconds(text):
 class Logs:
     """What the nodes said, read once."""
 
-    def __init__(self, directory, names, run):
+    def __init__(self, directory, names):
         self.ids = {}  # number: id
         self.accepted_by = {}  # id: node
         self.sent = {}  # id: [(time, node)] of each 250 of an upstream
-        self.uncertain, self.uncertain_numbers = {}, {}
         self.events = []  # (time, node, event, fields) but for the lines of single messages
         for name in names:
             with open(f"{directory}/{name}.log", errors="replace") as file:
                 for line in file:
-                    self.read(name, line, run)
+                    self.read(name, line)
         self.events += balancer_events(f"{directory}/haproxy.log")
         self.events.sort(key=lambda event: event[0])
 
-    def read(self, name, line, run):
+    def read(self, name, line):
         found = LINE.match(line)
         if not found:
             return
@@ -69,17 +68,9 @@ class Logs:
                 self.ids[f"{found[2]}-{found[3]}"] = found[1]
                 self.accepted_by[found[1]] = name
         elif event == "result":
-            id, recipient = re.search(r"^id=(\S+) to=(\S+)", rest).groups()
+            id = re.search(r"^id=(\S+)", rest)[1]
             if " status=sent " in rest:
                 self.sent.setdefault(id, []).append((seconds(time), name))
-            elif " status=uncertain" in rest:
-                # A message whose 250 never came has no id in the sender's book, and perhaps no line 'accepted' in the log of
-                # the node that died; its recipient names its number.
-                found = re.search(r"^recipient(\d+)@", recipient)
-                self.uncertain[id] = self.uncertain.get(id, 0) + 1
-                if found:
-                    number = f"{run}-{found[1]}"
-                    self.uncertain_numbers[number] = self.uncertain_numbers.get(number, 0) + 1
 
 
 def balancer_events(path):
@@ -101,14 +92,13 @@ class Books:
         self.directory, self.hold = drill.given.directory, drill.given.uncertain == "hold"
         self.sent = sent(self.directory)
         self.came = arrivals(self.directory)
-        self.logs = Logs(self.directory, drill.cluster.names, f"drill{drill.given.seed}")
+        self.logs = Logs(self.directory, drill.cluster.names)
+        self.listed, self.all_failed = drill.cluster.uncertain(), drill.given.all
         self.accepted = sorted(float(line["ended"]) for line in self.sent if line["status"] == "accepted")
         self.lost, self.twice, self.unlisted, self.altered, self.invented, self.held = [], [], [], [], [], []
         self.ledger = []
         for line in self.sent:
             self.enter(line, drill.left)
-        told = drill.cluster.told_uncertain([key for key in self.unlisted if not self.hold][:200])
-        self.unlisted = [key for key in self.unlisted if key not in told]
         known = {line["number"] for line in self.sent}
         self.invented += [number for number in self.came if number not in known]
         self.write(drill)
@@ -117,7 +107,7 @@ class Books:
         number, status = line["number"], line["status"]
         came = sorted(self.came.get(number, []))
         key = line["id"] or self.logs.ids.get(number, "")
-        listed = self.logs.uncertain.get(key, 0) or self.logs.uncertain_numbers.get(number, 0)
+        listed = int(number in self.listed)
         verdict = "delivered" if came else "not delivered"
         if status == "accepted" and not came:
             verdict = "held" if key in left else "lost"
@@ -131,7 +121,7 @@ class Books:
         if len(came) > 1:
             verdict = "twice"
             self.twice.append(key or number)
-            if len(came) > 1 + listed or self.hold:
+            if not listed:
                 verdict = "twice, unlisted"
                 self.unlisted.append(key or number)
         self.ledger.append([number, key, status, line["ended"], self.logs.accepted_by.get(key, ""), len(came),
@@ -155,7 +145,7 @@ class Books:
             if self.logs.accepted_by.get(key, fault.nodes[0]) not in fault.nodes:
                 continue
             for at, node in self.logs.sent.get(key, []):
-                if fault.at < at < end and (node not in fault.nodes or len(fault.nodes) > 1):
+                if fault.at < at < end and (node not in fault.nodes or self.all_failed):
                     # The log counts milliseconds.
                     came = [time for time, _, _ in self.came.get(line["number"], []) if fault.at < time <= at + 0.001]
                     if came:

@@ -17,6 +17,8 @@ import drill_upstream
 HERE = os.path.dirname(os.path.abspath(__file__))
 BUILDS = [f"{os.path.dirname(HERE)}/.build/{kind}/baton" for kind in ("release", "debug")]
 BATON = os.environ.get("BATON_BINARY") or next(filter(os.path.exists, BUILDS), BUILDS[0])
+NEED_NAMESPACES = ("partition", "egress", "loss", "zone")
+ZONES = 3
 
 
 def run(*command):
@@ -33,7 +35,7 @@ class Cluster:
     def __init__(self, given):
         self.given, self.directory = given, given.directory
         self.names = "abcdefg"[:given.nodes]
-        self.network = "namespaces" if given.how in ("partition", "egress") else "loopback"
+        self.network = "namespaces" if given.how in NEED_NAMESPACES else "loopback"
         self.server = f"{'127.0.0.1' if self.network == 'loopback' else '10.77.0.250'}:{given.base_port}"
 
     def make(self):
@@ -51,6 +53,7 @@ class Cluster:
         try:
             run(f"{HERE}/up", "--directory", self.directory, "--nodes", str(len(self.names)), "--network", self.network,
                 "--base-port", str(self.given.base_port), "--uncertain", self.given.uncertain,
+                "--zones", str(ZONES if self.given.how == "zone" else 0),
                 "--test-delay", self.given.delay, *(["--test-fault", rule] if rule else []))
         except BaseException:
             # What came up does not stay behind.
@@ -154,15 +157,11 @@ class Cluster:
             json.dump(list(messages.values()), file, indent=1)
         return set(messages)
 
-    def told_uncertain(self, ids):
-        """Those of whom `baton trace` says that they may arrive twice: a log may end before its last line."""
-        told = set()
-        for id in ids:
-            done = subprocess.run(
-                [f"{HERE}/baton", "trace", id, "--directory", self.directory], capture_output=True, text=True)
-            if "uncertain" in done.stdout:
-                told.add(id)
-        return told
+    def uncertain(self):
+        """The numbers of the messages that `baton find --uncertain` lists. A recipient's address has the number."""
+        answer = self.ask(self.names[0], "/api/v1/mail?uncertain=1&limit=10000") or {"mail": []}
+        return {f"drill{self.given.seed}-{found[1]}" for mail in answer["mail"]
+                if (found := re.match(r"recipient(\d+)@", mail["recipient"]))}
 
 
 class Tail:

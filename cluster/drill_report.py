@@ -10,7 +10,7 @@ CUTS = {
     "partial": "cut off from one other node", "one-way": "its packets to the other nodes are dropped",
     "delay": "200 ms more each way between all nodes", "loss": "10 % of all frames between nodes are lost",
     "lossy-link": "20 % of its frames to and from one other node are lost"}
-DEFAULT_LENGTH = {"disk-stall": 15, "pause": 10, "partition": 6, "egress": 30, "upstream-errors": 40, "upstream-hangs": 40}
+DEFAULT_LENGTH = {"disk-stall": 15, "pause": 10, "partition": 6, "loss": 20, "zone": 4, "egress": 30, "upstream-errors": 40, "upstream-hangs": 40}
 LEASE = 2.0
 # An upstream's answer, a claim and the work of a busy machine on top of what the protocol needs.
 MARGIN = 0.5
@@ -70,7 +70,7 @@ class Report:
 
     def judge(self):
         books, given, many = self.books, self.given, len(self.drill.cluster.names) > 1
-        listed = sum(books.logs.uncertain.values())
+        listed = len(books.listed)
         self.row("lost", "0", len(books.lost), f"of {len(books.accepted):,} accepted with 250",
                  bool(books.lost) or not books.accepted)
         if given.uncertain == "hold":
@@ -89,6 +89,9 @@ class Report:
         moved = sum(len(fault.reclaimed) for fault in self.drill.faults)
         if many and not given.all and given.how in ("kill", "wipe", "pause", "egress"):
             self.row("moved", ">= 1", moved, "of the lost node's messages, delivered by another", not moved)
+        if given.how == "zone":
+            stranded = sum(fault.stranded for fault in self.drill.faults)
+            self.row("stranded", "0", stranded, "not delivered while the zone was away", bool(stranded))
         if given.how == "pause":
             self.row("late final dots", "0", len(self.dots), "sent by the paused node for its old mail after it resumed",
                      bool(self.dots))
@@ -162,7 +165,7 @@ class Report:
         given = self.given
         if given.how == "egress":
             return CONNECT_TIMEOUT + HANDOVER_GOAL
-        if given.how == "disk-stall":
+        if given.how in ("disk-stall", "loss"):
             return None
         if not many or given.all or given.how in ("stop", "replace"):
             return None
@@ -206,13 +209,13 @@ class Report:
             print(f" MISSED  {', '.join(self.missed)}")
         print(f" LEDGER  {given.directory}/: ledger.csv (one line per message), events.jsonl, status.json, *.log")
         print(f" AGAIN   cluster/drill --seed {given.seed}{self.arguments()}")
-        if given.kills < 100 and given.how not in ("partition", "egress", *drill_upstream.RULES):
+        if given.kills < 100 and given.how not in ("partition", "egress", "loss", "zone", *drill_upstream.RULES):
             print(f" HARDER  cluster/drill --kills 100{'' if given.how == 'kill' else ' --how ' + given.how}")
 
     def arguments(self):
         """What makes the same drill, but for what is the default."""
         given, words = self.given, ""
-        if given.nodes != 3:
+        if given.nodes != given.usual_nodes:
             words += f" --nodes {given.nodes}"
         if given.how != "kill":
             words += f" --how {given.how}"
@@ -256,7 +259,7 @@ class Report:
             events.append((fault.reclaimed[0][0], f"first reclaimed delivery ({fault.reclaimed[0][1]})"))
             events.append((fault.reclaimed[-1][0], "last reclaimed delivery"))
         if fault.back:
-            word = {"disk-stall": "has a working disk again", "pause": "woken", "partition": "healed", "egress": "healed",
+            word = {"disk-stall": "has a working disk again", "pause": "woken", "partition": "healed", "egress": "healed", "loss": "healed",
                     "upstream-errors": "works again", "upstream-hangs": "works again"}.get(self.given.how, "started again")
             events.append((fault.back, f"{', '.join(fault.nodes)} {word}"))
         end = (fault.back or fault.at) + 5

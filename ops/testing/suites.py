@@ -203,14 +203,18 @@ def instructions() -> Iterator[Test]:
 
 
 def drill() -> Iterator[Test]:
-    """One node is killed under load. The directory of a failed drill is kept."""
+    """Faults under load. The directory of a failed drill is kept."""
 
-    def command(uncertain: str, kills: int) -> list[str]:
-        run = f"cluster/drill --nodes 1 --kills {kills} --messages 3000 --uncertain {uncertain} --books-only"
+    def command(options: str) -> list[str]:
+        run = f"cluster/drill {options} --messages 3000 --books-only"
         return ["sh", "-c", f'd=$(mktemp -d) && {run} --base-port 4525 --directory "$d/drill" && rm -r "$d"']
 
     for mode in ("resend", "hold"):
-        yield Test("drill", mode, Tier.ALL, command(mode, 8), kind=Kind.FIXED_PORTS, thorough=command(mode, 50))
+        few, many = (command(f"--nodes 1 --kills {kills} --uncertain {mode}") for kills in (8, 50))
+        yield Test("drill", mode, Tier.ALL, few, kind=Kind.FIXED_PORTS, thorough=many)
+    for how in ("loss", "zone"):
+        needs = frozenset({"root", "optimised"})
+        yield Test("drill", how, Tier.ALL, command(f"--how {how} --kills 3"), needs=needs, kind=Kind.FIXED_PORTS)
 
 
 def races() -> Iterator[Test]:

@@ -62,10 +62,8 @@ CORE = [
     f"{target}Tests" for target in
     "Cluster Contacts Feedback Fuzzing Journal MailEvents Node Primitives Routing SMTP Simulator Tracking".split()
 ]
-# With all their seeds, these take longer unoptimised than they take to compile a second time.
-OPTIMISED_UNIT = {"RelayTests", "SimulatorTests", "TrackingTests"}
 # CI has no time for the full sizes of these, nor for their tests that are `.fullOnly`.
-THOROUGH_UNIT = {"ClusterTests", "FuzzingTests", "JournalTests", "RoutingTests"}
+THOROUGH_UNIT = {f"{target}Tests" for target in "Cluster Fuzzing Journal Node Relay Routing Simulator Tracking".split()}
 NAMES = ["lint", *INTEGRATION, "instructions", "drill", "simulations", *UNIT, "races", "packages"]
 GROUPS = {"core": ["simulations", *CORE], "unit": [name for name in UNIT if name not in CORE]}
 
@@ -145,8 +143,6 @@ def swift_tests(target: str, name: str = "") -> Iterator[Test]:
     sources = {path.name: path.read_text(encoding="utf-8") for path in sorted(Path("Tests", target).rglob("*.swift"))}
     files = [file for file, text in sources.items() if re.search(r"\bscaled\(|\.fullOnly\b|\.needs\(", text)]
     needs = {need for tool, need in NEED_OF_TOOL.items() for file in files if f'.needs("{tool}"' in sources[file]}
-    if target in OPTIMISED_UNIT:
-        needs.add("optimised")
     if files and target not in THOROUGH_UNIT:
         some = whole if name else ["--filter", rf"^{target}\..*/({'|'.join(map(re.escape, files))}):"]
         yield Test(target, name, Tier.FULL, some, Product.TESTS, frozenset(needs), 60, kind, thorough=whole)

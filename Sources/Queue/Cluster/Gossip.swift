@@ -44,6 +44,7 @@ package struct Gossip: Sendable {
         var movedAt: Instant
         /// The node's process was proved dead.
         var isDead = false
+        var hasMoved = false
         var records: [String: GossipRecord] = [:]
     }
 
@@ -96,6 +97,9 @@ package struct Gossip: Sendable {
         guard let known = nodes[node], !known.isDead else { return false }
         return now - known.movedAt < lease
     }
+
+    /// Whether the node's version has changed since it was first heard of. That first version may be of any age.
+    package func hasMoved(_ node: ReplicaID) -> Bool { nodes[node]?.hasMoved == true }
 
     package func live(within lease: Duration, at now: Instant) -> [ReplicaID] {
         known.filter { isAlive($0, within: lease, at: now) }
@@ -165,6 +169,7 @@ package struct Gossip: Sendable {
             known.incarnation = delta.incarnation
             known.version = delta.version
             known.movedAt = now
+            known.hasMoved = true
             Gossip.merge(delta.records, into: &known.records)
             nodes[delta.node] = known
         }

@@ -116,7 +116,9 @@ package struct Node: ~Copyable, Sendable {
             if case .stored = event { storage.watch.hasProgressed = true }
             run(event, now, &effects)
             if case .received(.pulse, _, _) = event { checkReplicaSpace() }
-            if !members.hasMajority, case .received(.pulseReply, _, _) = event { watchPeers(now, &effects) }
+            if case .received(.pulseReply, _, _) = event, !members.hasMajority || peers.alive.isEmpty {
+                watchPeers(now, &effects)
+            }
         case .scanned(let journal, let scan, let frames, let isLast):
             scanned(journal, scan, frames, isLast: isLast, now, &effects)
         case .compacted(let journal, let end, let failure):

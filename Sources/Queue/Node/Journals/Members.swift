@@ -3,6 +3,13 @@ internal import Primitives
 
 /// What this node knows of the cluster's members as a whole (`protocol.md`, 'Members').
 struct Members: Sendable {
+    /// The gossip key under which a node names itself and the members that it has met.
+    static let gossipKey = "members"
+
+    static func announcement(of disks: [ReplicaID]) -> [UInt8] {
+        Array(disks.map(\.node).sorted().joined(separator: " ").utf8)
+    }
+
     /// Whether more than half of them are alive, counting this node.
     private(set) var hasMajority = true
     private(set) var zones = Zones()
@@ -10,9 +17,12 @@ struct Members: Sendable {
     private(set) var leaving: Set<ReplicaID> = []
     private var forgottenNames: Set<String> = []
 
-    mutating func count(_ others: [ReplicaID], alive: Set<ReplicaID>) {
-        let live = others.count { member in alive.contains { $0.node == member.node } }
-        hasMajority = 2 * (live + 1) > others.count + 1
+    /// - Parameter announced: The values of `gossipKey`. They tell a new node of the members that it cannot reach.
+    mutating func count(alive: Set<String>, announced: Set<[UInt8]>) {
+        let names = announced.flatMap {
+            $0.split(separator: UInt8(ascii: " ")).map { String(decoding: $0, as: UTF8.self) }
+        }
+        hasMajority = 2 * alive.intersection(names).count > Set(names).count
     }
 
     mutating func read(_ records: borrowing ClusterRecords, about disks: [ReplicaID], at now: WallTime) {

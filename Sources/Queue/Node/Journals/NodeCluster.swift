@@ -185,7 +185,7 @@ extension Node {
         }
         for peer in peers.alive.subtracting(live).sorted() { effects.append(.note(.peerDown(peer, isProved: false))) }
         peers.alive = live
-        members.count(cluster.otherNodes, alive: live)
+        countMembers()
     }
 
     /// The nodes that gossip reports alive, including this one.

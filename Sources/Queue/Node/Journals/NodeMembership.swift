@@ -7,6 +7,8 @@ extension Node {
     /// The key of the record that moves a node's copies away. Its value is the disk's id, so a later disk is not affected.
     package static func removalKey(_ node: String) -> String { "remove/\(node)" }
 
+    package static func prefixOfForgottenDisks(of node: String) -> String { "\(RecordKey.forgotten)\(node)/" }
+
     /// Whether this node may have missed a confirmed change, such as a revocation. A standalone node ignores former peers.
     var isInMinority: Bool {
         !members.hasMajority && !configuration.isStandalone
@@ -17,10 +19,17 @@ extension Node {
     }
 
     mutating func reviewMembers(_ now: Now) {
-        let others = cluster.otherNodes
-        members.count(others, alive: peers.alive)
-        members.read(shared.records, about: others + [replica], at: now.wall)
+        let disks = cluster.otherNodes + [replica]
+        cluster.describe(Members.gossipKey, Members.announcement(of: disks))
+        countMembers()
+        members.read(shared.records, about: disks, at: now.wall)
         members.place(in: zones)
+    }
+
+    mutating func countMembers() {
+        let alive = peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasMoved($0) } + [replica]
+        members.count(
+            alive: Set(alive.map(\.node)), announced: Set(alive.compactMap { says(Members.gossipKey, of: $0) }))
     }
 
     /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
@@ -29,7 +38,7 @@ extension Node {
     ) {
         func refuse(_ reason: String) { effects.append(.recorded(ticket, refused: reason)) }
         let known = cluster.acquainted.filter { $0.node == node }
-        guard !known.isEmpty else { return refuse("no such node: \(node)") }
+        guard !known.isEmpty else { return refuse("\(replica.node) has never met \(node); ask another node") }
         let disks = known.subtracting(Set(cluster.live(at: now.instant)).subtracting(members.leaving)).sorted()
         guard !disks.isEmpty else { return refuse("\(node) is still running; run: baton node remove \(node)") }
         guard members.hasMajority || acceptsLoss || has(.minorityForgets) else {

@@ -81,6 +81,7 @@ def removal():
         b.start()
         run(c, "wait --for can-lose-one")
         run(c, "node remove a b --yes")
+        check("already removed" in run(c, "node remove a b --yes"), "the command cannot be repeated")
         a.kill()
         b.kill()
         run(d, "wait --for can-lose-one")
@@ -140,6 +141,7 @@ def minority():
         for node in others:
             node.process.send_signal(signal.SIGSTOP)
         until(lambda: a.get("/readyz")[0] == 503 and "no-majority" in a.problems(), "a stops accepting")
+        check("of any age" in " ".join(command(a, "journal", "salvage").stdout.split()), "salvage hides a loss")
         others[0].process.send_signal(signal.SIGCONT)
         a.await_ready()
 
@@ -246,7 +248,7 @@ def links_on_new_machine():
             return is_healthy
 
         until(is_redirected, "the link works", 120)
-        until(lambda: service.visit(link[:-8] + "A" * 8, node=c).status == 404, "a wrong link is invalid")
+        until(lambda: service.visit("/c/AAAAAAAA" + link[11:], node=c).status == 404, "a wrong link is invalid")
 
 
 main(removal, forgetting, zones, minority, duplicates, new_secret, missed_password, links_on_new_machine)

@@ -71,6 +71,44 @@ struct MembershipTests {
         #expect(simulation.deliveries(of: id) == 1)
     }
 
+    @Test("a node that joins a minority accepts nothing, whatever it hears of the absent nodes")
+    func joiningMinority() {
+        var configuration = Plan.configuration(upstreams: 1, seed: 1)
+        (configuration.replicas, configuration.lease) = (3, .seconds(2))
+        var plan = Plan(seed: 1, duration: .zero, messages: 0, configuration: configuration)
+        plan.nodes = 6
+        let simulation = Simulation(plan)
+        for machine in simulation.machines { machine.disk.version = 4 }
+        for node in 0..<5 { simulation.start(node) }
+        simulation.run(for: .seconds(2))
+        for node in 2..<5 { simulation.kill(node) }
+        simulation.start(5)
+        for _ in 0..<40 {
+            simulation.run(for: .milliseconds(100))
+            #expect(simulation.send(to: ["r@example.net"], at: 5) == nil)
+        }
+        simulation.start(2)
+        simulation.run(for: .seconds(3))
+        #expect(simulation.send(to: ["r@example.net"], at: 5) != nil)
+    }
+
+    @Test("status names the remedy for mail whose copies are all on drained nodes")
+    func drainedHolders() throws {
+        let simulation = cluster(nodes: 5)
+        simulation.set("up1", [.refuseConnect: 1])
+        let id = try #require(simulation.send(to: ["r@example.net"]))
+        let journal = try #require(simulation.status(of: 0)?.journals.first { $0.role == .owner })
+        for (copy, mayFail) in zip(journal.copies, [1, 0, 0]) {
+            simulation.write(record: "drain/\(copy.replica.node)", [1], at: simulation.machines[0])
+            simulation.run(for: .seconds(6))
+            #expect(simulation.clusterStatus()?.copies.mayFail == mayFail)
+        }
+        let advice = try #require(simulation.clusterStatus()?.allProblems.first { $0.kind == .journalOwnerless }?.you)
+        simulation.write(record: "drain/\(advice.suffix(1))", nil, at: simulation.machines[0])
+        simulation.run(for: .seconds(2))
+        #expect(advice.contains("baton resume") && simulation.owner(of: id) != nil)
+    }
+
     @Test("version 4 is refused only while it would stop mail")
     func finalizing() {
         let simulation = Simulation.threeNodes { $0.nodes = 5 }

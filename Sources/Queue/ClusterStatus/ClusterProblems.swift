@@ -47,7 +47,7 @@ package struct ClusterProblems {
             .tooFewNodes, .degraded, "\(copies.nodes) of \(copies.wanted) nodes are known",
             effect: status.ready
                 ? "new mail gets \(count(copies.nodes, "copy", "copies")) instead of \(copies.wanted)"
-                : "no mail is accepted (451) until this node has connected to \(copies.wanted - copies.nodes) more",
+                : "no mail is accepted (451) until this node has connected to more nodes",
             baton: "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
             you: status.ready
                 ? "add a host: baton setup --print invitation"
@@ -95,7 +95,9 @@ package struct ClusterProblems {
         } else if !copies.majority {
             effect = "too few nodes are left: see no-majority"
         } else {
-            let lacking = copies.fewest < copies.wanted ? "\(copies.fewest) copies instead of \(copies.wanted); " : ""
+            let lacking =
+                copies.fewest < copies.wanted
+                ? "\(count(copies.fewest, "copy", "copies")) instead of \(copies.wanted); " : ""
             let others = live.map(\.name)
             effect =
                 lacking
@@ -121,11 +123,14 @@ package struct ClusterProblems {
         // Without a majority no journal has an owner, and `no-majority` says so.
         guard status.copies.majority, !journals.isEmpty else { return nil }
         let messages = journals.reduce(0) { $0 + $1.unfinished }
+        let holders = journals.map { $0.copies.filter { $0.alive && !$0.lost }.map(\.node) }
+        let drained = holders.first { !$0.isEmpty && $0.allSatisfy(status.drainedNodes.contains) }
         return problem(
             .journalOwnerless, .degraded, "\(journals.count) of \(status.journals.count) journals have no owner",
             effect: "their \(messages) messages are delayed",
             baton: "takes them over as soon as a majority of their replicas responds, usually within seconds",
-            you: "if this persists, start the nodes whose copies baton journals lists as missing  ·  "
+            you: drained.map { "only drained nodes have their copies: baton resume \($0[0])" }
+                ?? "if this persists, start the nodes whose copies baton journals lists as missing  ·  "
                 + "if those disks are permanently lost: baton journal salvage", nodes: [])
     }
 
@@ -154,7 +159,7 @@ package struct ClusterProblems {
         return problem(
             .partition, .warning, cuts.joined(separator: "; "),
             effect: "journals may change owner, and may commit with fewer copies",
-            baton: "prevents duplicate deliveries: a node that cannot renew its lease stops delivering",
+            baton: "stops delivering on a node that cannot renew its lease",
             you: "check the network between these nodes: baton doctor", nodes: [])
     }
 
@@ -222,7 +227,7 @@ package struct ClusterProblems {
         let messages = journals.reduce(0) { $0 + $1.unfinished }
         return problem(
             .singleCopy, .warning,
-            "\(count(journals.count, "journal")) with a single copy, created before other nodes joined",
+            "\(count(journals.count, "journal")) with a single copy",
             effect: "\(count(messages, "message")) would be lost with that disk",
             baton: status.version?.active ?? 1 >= 4
                 ? "copies them to the other nodes"

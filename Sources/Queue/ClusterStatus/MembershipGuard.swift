@@ -32,9 +32,10 @@ package struct MembershipGuard {
         guard serving.count >= needed else {
             let idle = staying.map(\.name).filter { !serving.contains($0) }
             let dead = names.first { node($0)?.alive == false }.map { ", or run: baton node forget \($0)" } ?? ""
+            let kept = leaving.subtracting(names).min().map { ", or keep \($0): baton resume \($0)" } ?? ""
             return
                 "without \(list), \(serving.count) of the \(needed) nodes that are needed would be in service; first "
-                + (staying.count < needed ? "add a host" : "start or resume \(idle.listed())") + dead
+                + (staying.count < needed ? "add a host" : "start or resume \(idle.listed())") + kept + dead
         }
         if names.contains(status.from) { return "\(status.from) cannot remove itself; run this on \(serving[0])" }
         guard let next = names.first else { return nil }
@@ -47,6 +48,13 @@ package struct MembershipGuard {
                 + (others.isEmpty ? "run: baton wait --for can-lose-one" : "start or resume \(others.listed("or"))")
         }
         return nil
+    }
+
+    package func losesZoneTolerance(without names: [String]) -> Bool {
+        var after = status
+        after.nodes.removeAll { names.contains($0.name) }
+        after.copies.nodes = after.nodes.count
+        return status.zones?.isByDesign == false && ZonesAnswer(after)?.isByDesign != false
     }
 
     /// What the removal of this node waits for; nil once it can be forgotten.

@@ -165,12 +165,16 @@ package struct StatusMerge {
         }
         let serving = storing.subtracting(full).subtracting(drained)
         let wanted = all.copies.wanted
+        let possibleOwners = all.journals.filter { $0.holdsMail || $0.state == "open" }.map { journal in
+            journal.copies.count { storing.contains($0.node) && !drained.contains($0.node) }
+        }
         return [
             (
                 min(wanted, storing.count) - full.count - (wanted / 2 + 1),
                 "disk space is low on \(full.sorted().listed())"
             ),
             (serving.count - 1, "too few nodes are in service"),
+            ((possibleOwners.min() ?? wanted) - 1, "too many copies of a journal are on drained nodes"),
             (serving.subtracting(cutOff.map(\.from)).count - 1, "too few nodes reach an upstream"),
         ]
     }

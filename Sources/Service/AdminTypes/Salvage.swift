@@ -18,6 +18,8 @@ package struct SalvageAnswer: Codable, Hashable, Sendable {
     package var uncertain: [String]
     /// Nodes that did not answer and are not known to be lost.
     package var silent: [String]
+    /// The missing nodes, if they are enough to have had every copy of a journal. No other node knows such a journal.
+    package var mayHaveAllCopies: [String]?
 
     /// The names of the nodes in `lost`, without duplicates.
     package var lostNodes: [String] { Set(lost.map(\.node)).sorted() }
@@ -32,6 +34,8 @@ extension SalvageAnswer {
         self.init(
             from: status.from, journals: stuck.count, messages: stuck.reduce(0) { $0 + $1.unfinished }, lost: lost,
             uncertain: uncertain, silent: status.silent.filter { name in !lost.contains { $0.node == name } })
+        let missing = Set(lostNodes + status.nodes.filter { !$0.alive }.map(\.name))
+        if missing.count >= status.copies.wanted { mayHaveAllCopies = missing.sorted() }
     }
 }
 

@@ -127,7 +127,7 @@ struct ClusterStatusTests {
         #expect(status.summary.hasSuffix("1 of 3 nodes known"))
         #expect(status.problems.map(\.name) == ["too-few-nodes"])
         #expect(
-            status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has connected to 2 more"))
+            status.problems[0].effect.hasPrefix("no mail is accepted (451) until this node has connected to more"))
     }
 
     @Test("after a node is forgotten, mail is accepted with fewer copies")

@@ -19,7 +19,10 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
     let isJSON = arguments.has("json")
     if isJSON, !isAccepted || plan.journals == 0 { Output.write(told) }
     guard plan.journals > 0 else {
-        if !isJSON { Output.line("nothing to salvage: every journal has a majority of its copies") }
+        if !isJSON {
+            Output.line(
+                "nothing to salvage: " + (SalvageText.unseenMail(plan) ?? "every journal has a majority of its copies"))
+        }
         return 0
     }
     guard isAccepted else {
@@ -43,8 +46,14 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
 enum SalvageText {
     static let shown = 20
 
+    static func unseenMail(_ plan: SalvageAnswer) -> String? {
+        plan.mayHaveAllCopies.map {
+            "queued mail of any age may have all its copies on \(listed($0)); it cannot be counted here, and is lost with their disks"
+        }
+    }
+
     static func plan(_ plan: SalvageAnswer) -> String {
-        let names = plan.lostNodes.joined(separator: " and ")
+        let names = listed(plan.lostNodes)
         let heard = plan.lost.compactMap(\.heard).min()
         let since =
             heard.map { "after \($0), when this node last heard from the first of them to fail" }
@@ -54,6 +63,7 @@ enum SalvageText {
                 + "\(plan.journals == 1 ? "has" : "have") no majority of copies: those of \(names) are missing.",
             "Messages that were only on \(names) will be lost: those accepted there \(since).",
         ]
+        if let unseen = unseenMail(plan) { paragraphs.append("Besides, \(unseen).") }
         var twice = "Some mail may be sent twice: what those nodes delivered \(since)"
         if !plan.uncertain.isEmpty {
             let listed = plan.uncertain.prefix(shown).joined(separator: ", ")
@@ -67,7 +77,7 @@ enum SalvageText {
                 "\(plan.silent.joined(separator: " and ")) did not respond; copies stored there are not counted.")
         }
         paragraphs.append(
-            "Never start nodes from the disks of \(names) again: together they form a majority and would deliver the queue a second time. "
+            "Never start nodes from the disks of \(names) again: they could deliver the queue a second time. "
                 + "If only the machines are down, start them instead of salvaging.")
         return paragraphs.map { folded($0, TextTable.width).joined(separator: "\n") }.joined(separator: "\n") + "\n"
     }

@@ -32,7 +32,7 @@ extension AdminAPI {
             as: .init("without the disks of \(plan.lostNodes.joined(separator: ", "))"), request)
         return DoneAnswer(
             done: true,
-            text: "recovered \(plan.messages) messages without \(plan.lostNodes.joined(separator: " and "))",
+            text: "recovered \(plan.messages) messages without \(plan.lostNodes.listed())",
             silent: plan.silent)
     }
 }

@@ -69,10 +69,13 @@ extension AdminAPI {
     /// Takes the next step of a node's removal. The client repeats the request until `done` is true.
     func remove(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
         let (status, body) = (await status(request), try commandBody(request))
-        guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
+        guard let found = status.nodes.first(where: { $0.name == node }) else {
+            guard await wasForgotten(node) else { throw AdminAPI.unknown(node, status) }
+            return DoneAnswer(text: "\(node) was already removed")
+        }
         let (later, known) = (body.with ?? [], status.nodes.map(\.name))
-        if let stranger = later.first(where: { !known.contains($0) }), !Ensure.isRequested {
-            throw AdminAPI.unknown(stranger, status)
+        for name in later where !known.contains(name) && !Ensure.isRequested {
+            guard await wasForgotten(name) else { throw AdminAPI.unknown(name, status) }
         }
         let check = MembershipGuard(status)
         let objection = check.objection(toRemoving: [node] + later.filter(known.contains))
@@ -83,8 +86,9 @@ extension AdminAPI {
                 RecordWrite(key: "drain/\(node)", value: value(request, status)),
             ]
             try await confirm(services.records.write(writes, by: ""), as: .init("\(node), begun"), request)
+            let warning = check.losesZoneTolerance(without: [node] + later) ? "; afterwards no zone may fail" : ""
             return DoneAnswer(
-                done: false, text: "moving the copies of \(node) to the other nodes", silent: status.silent)
+                done: false, text: "moving the copies of \(node) to the other nodes\(warning)", silent: status.silent)
         }
         if node == status.from, let objection { throw ServiceError(objection, .conflict) }
         if let waiting = objection ?? check.remainingWork(on: node) {
@@ -111,6 +115,10 @@ extension AdminAPI {
         return DoneAnswer(
             done: true, text: "\(node) was removed from the cluster\(stuck)",
             silent: status.silent.filter { $0 != node })
+    }
+
+    private func wasForgotten(_ node: String) async -> Bool {
+        await !services.records.records(prefix: Node.prefixOfForgottenDisks(of: node)).isEmpty
     }
 
     private func commandBody(_ request: HTTPRequest) throws(ServiceError) -> CommandBody {

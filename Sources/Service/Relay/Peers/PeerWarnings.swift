@@ -51,8 +51,8 @@ extension Peers {
         "put the same secret first in cluster.secretFiles on all nodes, then: systemctl reload baton"
     static let sameName = "give all nodes the same cluster.name"
     private static let newDisk =
-        "stop it, export any mail that only it holds (baton journal export "
-        + "OUT), and start it with an empty data directory"
+        "stop it; it can rejoin only with an empty data directory. The others have its mail, unless you accepted "
+        + "a loss: only then rescue it with baton journal export OUT"
 
     static func remedy(for refusal: Acquaintances.Refusal) -> String {
         switch refusal {

@@ -84,7 +84,9 @@ extension Simulation {
             let name = "\(message.id) to \(text(address))"
             let number = oracle.recipients(of: message.id, in: journal).firstIndex(of: address) ?? 0
             let place = LatePlace(journal: journal, message: message.id, recipient: UInt32(number))
-            if let late = machine.lateOutcomes[place], late.epoch < epoch, machine.begun[message.id] != epoch {
+            let isResent = message.recipients.contains { $0.address == address && !$0.resentFrom.isEmpty }
+            if let late = machine.lateOutcomes[place], late.epoch < epoch, machine.begun[message.id] != epoch, !isResent
+            {
                 fail("I7: \(name) is sent again, and its outcome came too late, but it came")
             }
             for key in message.attempts where key.journal == journal && oracle.open.contains(key) {

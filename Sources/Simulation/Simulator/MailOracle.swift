@@ -48,7 +48,7 @@ struct TrackedMessage {
         var bounceAsked = false
         var tries: UInt32 = 0
         /// The last deferral by an upstream or a domain.
-        var deferral: (upstream: String, reply: Reply, isGreylisting: Bool)?
+        var deferral: (upstream: String, reply: Reply, isGreylisting: Bool, isFailover: Bool)?
         /// The actual delivery result at each upstream that sends feedback, by upstream name.
         var fates: [String: LateReport.Fate] = [:]
         var kept: (attempt: AttemptKey, upstream: String, since: WallTime)?
@@ -269,7 +269,7 @@ extension MailOracle {
                 let enhanced = EnhancedCode(leading: Array(result.enhanced.utf8))
                 let reply = Reply(Int(result.code), enhanced, text: result.reply)
                 messages[outcome.message]?.recipients[index].deferral =
-                    (outcome.upstream, reply, result.greylistedSource != nil)
+                    (outcome.upstream, reply, result.greylistedSource != nil, result.status == .notSent)
             }
             if result.isKept {
                 messages[outcome.message]?.recipients[index].kept = (key, outcome.upstream, outcome.time)

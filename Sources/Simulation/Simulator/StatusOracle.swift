@@ -76,7 +76,9 @@ extension Simulation {
         else { return false }
         return message.recipients.contains { recipient in
             guard recipient.final == nil, !recipient.isHeld, recipient.resentFrom.isEmpty else { return false }
-            guard let deferral = recipient.deferral else { return !upstreams.contains { $0.settings.kind == .mx } }
+            // Mail that is on its way to another upstream may be waiting for its own domain's MX host.
+            let mayGoDirect = upstreams.contains { $0.settings.kind == .mx }
+            guard let deferral = recipient.deferral, !(deferral.isFailover && mayGoDirect) else { return !mayGoDirect }
             let isRelayed = upstreams.contains { $0.name == deferral.upstream && $0.settings.kind == .smtp }
             let against = ReplyClassifier.standard.classify(deferral.reply, at: nil, provider: nil).against
             let isRecipientsFault =

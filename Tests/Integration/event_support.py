@@ -33,8 +33,11 @@ def links(mail):
     """The paths of the tracking links in a message's HTML body and header, by their kind: o, c or u."""
     parsed = mail.parsed()
     body = parsed.get_body(("html", "plain")).get_content()
-    found = re.findall(r"http://127\.0\.0\.1:\d+(/([ocu])/[\w-]+)", f"{unescape(body)} {parsed['List-Unsubscribe']}")
-    return {kind: path for path, kind in found}
+    return links_in(f"{unescape(body)} {parsed['List-Unsubscribe']}")
+
+
+def links_in(text):
+    return {kind: path for path, kind in re.findall(r"http://127\.0\.0\.1:\d+(/([ocu])/[\w-]+)", text)}
 
 
 class Service:

@@ -1,5 +1,6 @@
 """The soak benchmark's application: orders over HTTP and broadcasts, through hosted providers with incidents."""
 
+import email
 import importlib
 import itertools
 import json
@@ -101,11 +102,13 @@ class Application:
         return upstream
 
     def deliver(self, recipient: str, content: bytes) -> None:
-        mail = support.Mail(SENDER, [], [recipient], content, "")
-        if mail.parsed()["DKIM-Signature"]:
-            message = (recipient, mail.parsed()["Subject"])
+        """Avoids Python's default policy, whose parser would make the provider slow during a broadcast."""
+        mail = email.message_from_bytes(content)
+        if mail["DKIM-Signature"]:
+            message = (recipient, mail["Subject"])
             self.mailbox[message] += 1
-            self.links[message] = events.links(mail)
+            html = next(part for part in mail.walk() if part.get_content_type() == "text/html")
+            self.links[message] = events.links_in(f"{html.get_payload(decode=True)!r} {mail['List-Unsubscribe']}")
 
     def post_reports(self) -> None:
         """Never returns. Like a provider, it repeats a report until a node acknowledges it."""

@@ -13,8 +13,8 @@ BEGINNING = "$ORIGIN {name}.\n$TTL 60\n@ SOA ns root {serial} 3600 600 86400 60\
 
 
 class NameServer:
-    def __init__(self, stage, zones):
-        self.port = free_port()
+    def __init__(self, stage, zones, port=None):
+        self.port = port or free_port()
         self.base = f"{stage.directory}/dns"
         self.serial = 0
         self.process = None

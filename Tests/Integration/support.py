@@ -145,10 +145,12 @@ class Upstream(socketserver.ThreadingTCPServer):
     allow_reuse_address = daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, stage, script=lambda *_: None, offers=("PIPELINING", "8BITMIME", "SMTPUTF8"), tls=None):
-        self.port, self.script, self.offers, self.tls = free_port(), script, offers, tls
+    def __init__(self, stage, script=lambda *_: None, offers=("PIPELINING", "8BITMIME", "SMTPUTF8"), tls=None,
+                 at=None):
+        address = at or ("127.0.0.1", free_port())
+        self.port, self.script, self.offers, self.tls = address[1], script, offers, tls
         self.mail, self.sessions = [], []
-        super().__init__(("127.0.0.1", self.port), UpstreamSession)
+        super().__init__(address, UpstreamSession)
         threading.Thread(target=self.serve_forever, args=(0.05,), daemon=True).start()
         stage.cleanups += [self.server_close, self.shutdown]
 

@@ -35,7 +35,9 @@ final class NodeProbe {
     private(set) var notes: [Note] = []
     private(set) var connects: [(id: ConnectionID, upstream: String)] = []
     /// For which recipient domain each was wanted, by upstreams that deliver directly.
-    private(set) var domains: [ConnectionID: DirectDomain] = [:]
+    private(set) var domains: [ConnectionID: DirectTarget] = [:]
+    /// The results of MX lookups. Any other domain has the one host `mx.DOMAIN`.
+    var mailHosts: [String: Result<MailHosts, DomainFailure>] = [:]
     /// The source address that each connection asked for, if any.
     private(set) var sources: [ConnectionID: String] = [:]
     private(set) var transactions: [(id: ConnectionID, transaction: Transaction)] = []
@@ -233,19 +235,27 @@ final class NodeProbe {
         let index = try #require(
             unanswered.firstIndex { $0.upstream == upstream }, "no connection to \(upstream) wanted")
         let id = unanswered.remove(at: index).id
-        feed(.connected(id, capabilities, remote: "\(upstream).example[192.0.2.1]:25", tls: "", facts))
+        feed(
+            .connected(
+                id, capabilities, remote: "\(host(of: id) ?? upstream + ".example")[192.0.2.1]:25", tls: "", facts))
         return id
     }
 
     /// The domains that connections are wanted for, which are neither ready nor failed.
-    var wantedDomains: [String] { unanswered.compactMap { domains[$0.id]?.name } }
+    var wantedDomains: [String] { unanswered.compactMap { domains[$0.id]?.domain } }
 
     @discardableResult
-    func connect(for domain: String) throws -> ConnectionID {
+    func connect(for domain: String, _ capabilities: Capabilities = everything, proof: HostProof = .nothing) throws
+        -> ConnectionID
+    {
         let id = try takeWanted(for: domain)
-        feed(.connected(id, NodeProbe.everything, remote: "mx.\(domain)[192.0.2.1]:25", tls: ""))
+        var facts = ConnectionFacts()
+        facts.proof = proof
+        feed(.connected(id, capabilities, remote: "\(host(of: id) ?? domain)[192.0.2.1]:25", tls: "", facts))
         return id
     }
+
+    func host(of id: ConnectionID) -> String? { domains[id]?.hosts?.tiers[0][0] }
 
     func fail(_ domain: String, _ failure: DomainFailure) throws {
         feed(.domainFailed(try takeWanted(for: domain), failure))
@@ -253,7 +263,7 @@ final class NodeProbe {
 
     private func takeWanted(for domain: String) throws -> ConnectionID {
         let index = try #require(
-            unanswered.firstIndex { domains[$0.id]?.name == domain }, "no connection for \(domain) wanted")
+            unanswered.firstIndex { domains[$0.id]?.domain == domain }, "no connection for \(domain) wanted")
         return unanswered.remove(at: index).id
     }
 
@@ -384,6 +394,9 @@ final class NodeProbe {
             diskEvents.append(.contentRead(ticket, bytes(of: content, limit: limit)))
         case .answer(let ticket, let answer): answers[ticket] = answer
         case .streamDurable, .streamLost: break
+        case .findHosts(let upstream, let domain):
+            let result = mailHosts[domain] ?? .success(MailHosts([["mx.\(domain)"]]))
+            diskEvents.append(.hostsFound(upstream: upstream, domain: domain, result))
         case .connect(let id, let upstream, let domain, let source):
             sources[id] = source
             domains[id] = domain
@@ -394,7 +407,9 @@ final class NodeProbe {
             running.append((id, transaction))
         case .attemptCommitted(_, let transaction): permitted.insert(transaction)
         case .interrupt(_, let transaction): interrupted.insert(transaction)
-        case .close(let id): closed.insert(id)
+        case .close(let id):
+            closed.insert(id)
+            if domains[id] != nil { unanswered.removeAll { $0.id == id } }
         case .commandAnswer(_, let answer): commandAnswers.append(answer)
         case .recorded(_, let refused): if let refused { refusedRecords.append(refused) }
         case .suppressions(let request): storeRequests.append(request)

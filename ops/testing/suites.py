@@ -164,6 +164,7 @@ def simulations() -> Iterator[Test]:
         "late_reports": (["--reports"], 0, 10, 1000),
         "incidents": (["--incidents", replies], 1, 40, 2000),
         "restraint": (["--restraint"], 1, 40, 2000),
+        "direct": (["--direct"], 0, 36, 2000),
         "status": (["--status", replies], 0, 30, 2000),
         "rejected_senders": (["--refusals", replies], 1, 10, 1000),
     }

@@ -1,4 +1,4 @@
-internal import Primitives
+package import Primitives
 
 /// Expands the macros in an SPF record as a receiving server would (RFC 7208 §7).
 struct SPFMacros {
@@ -68,6 +68,11 @@ struct SPFMacros {
 }
 
 extension IPAddress {
+    /// The address's name in a reverse zone or a blocklist (RFC 5782 §2.1, §2.4).
+    package func name(in zone: String) -> String {
+        (nibbles.split(bytes: ".").reversed() + [zone]).joined(separator: ".")
+    }
+
     /// The address in the format of `%{i}`, in which the hexadecimal digits of an IPv6 address are separated by dots.
     fileprivate var nibbles: String {
         guard case .v6(let high, let low, _) = self else { return description }

@@ -21,3 +21,14 @@ extension IPAddress {
         "fc00::/7", "fe80::/10",
     ].compactMap { AddressRange($0) }
 }
+
+extension IPAddress {
+    /// Whether this machine certainly lacks the address.
+    package var isUnassigned: Bool {
+        let local = SocketAddress.ip(self, port: 0)
+        guard let descriptor = try? Descriptor.stream(family: local.family, { ConnectionError.system($0) }) else {
+            return false
+        }
+        return local.withRaw { Glibc.bind(descriptor.raw, $0, $1) == 0 ? 0 : errno } == EADDRNOTAVAIL
+    }
+}

@@ -14,7 +14,8 @@ extension ProblemAnswer.Action {
         case .upstreamOff:
             guard let upstream else { return nil }
             self.init(label: "Enable \(upstream)", path: "upstreams/\(upstream)/enable", body: [:])
-        case .upstreamDown, .upstreamLoginFailed, .upstreamRefusing, .upstreamFailing, .upstreamBlocked, .bounceStorm:
+        case .upstreamDown, .upstreamLoginFailed, .upstreamRefusing, .upstreamFailing, .upstreamBlocked, .sourceBlocked,
+            .bounceStorm:
             guard let upstream else { return nil }
             let provider = problem.provider.map { "?at=\($0.percentEncoded)" } ?? ""
             self.init(

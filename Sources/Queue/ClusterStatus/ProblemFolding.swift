@@ -24,7 +24,8 @@ extension ProblemAnswer {
     fileprivate static let causes: [Problem.Kind] = [
         .noUpstream, .tooFewNodes, .noMajority, .diskBroken, .diskStalled, .diskLow, .queueFull,
         .oauthFailed, .upstreamLoginFailed, .upstreamDown, .bounceStorm, .upstreamRefusing, .upstreamFailing,
-        .upstreamOff, .upstreamQuotaSpent, .upstreamBudgetSpent, .upstreamBlocked, .upstreamUnreachableHere,
+        .upstreamOff, .upstreamQuotaSpent, .upstreamBudgetSpent, .upstreamBlocked, .sourceBlocked,
+        .upstreamUnreachableHere,
         .senderRejected,
         .upstreamSaturated, .checkFailed, .journalOwnerless, .destinationDeferred,
     ]

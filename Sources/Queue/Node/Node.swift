@@ -143,6 +143,7 @@ package struct Node: ~Copyable, Sendable {
         case .connected(let connection, let capabilities, let remote, let tls, let facts):
             connected(connection, capabilities, remote: remote, tls: tls, facts, now, &effects)
         case .connectionFailed(let connection, let failure): connectionFailed(connection, failure, now, &effects)
+        case .hostsFound(let upstream, let domain, let result): hostsFound(upstream, domain, result, now, &effects)
         case .domainFailed(let connection, let failure): domainFailed(connection, failure, now, &effects)
         case .dotSent(let connection): dotSent(connection, now, &effects)
         case .transactionEnded(let connection, let result): transactionEnded(connection, result, now, &effects)
@@ -204,6 +205,7 @@ package struct Node: ~Copyable, Sendable {
         consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : present.instant)
         for index in outbound.lanes.indices {
             consider(nextProbe(index))
+            if outbound.lanes[index].isDirect { consider(directDeadline(index)) }
             consider(outbound.lanes[index].retriesPausedUntil)
             if outbound.lanes[index].isPaused { consider(present.instant) }
             if outbound.lanes[index].hasReady() { consider(router.monitor.health[index].holdOpeningUntil) }

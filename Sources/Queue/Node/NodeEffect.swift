@@ -24,9 +24,11 @@ package enum NodeEffect: Sendable {
     case streamLost(StreamID)
 
     // Upstreams.
-    /// Open a connection. With direct delivery, `domain` is the recipient domain to connect to. `source` is the entry
-    /// of `sourceAddresses` to connect from, or nil for the next in rotation.
-    indirect case connect(ConnectionID, upstream: String, domain: DirectDomain?, source: String?)
+    /// Look up a recipient domain's MX hosts and TLS policy.
+    indirect case findHosts(upstream: String, domain: String)
+    /// Open a connection; with direct delivery, to `target`. `source` is the entry of `sourceAddresses` that greylisted mail
+    /// prefers.
+    indirect case connect(ConnectionID, upstream: String, target: DirectTarget?, source: String?)
     /// Begin this transaction, or pipeline it behind the current transaction's final dot.
     case transact(ConnectionID, Transaction)
     /// The transaction's attempt frame is committed. Its final dot may be sent, subject to `Node.permitsFinalDot`.

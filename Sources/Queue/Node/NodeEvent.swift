@@ -31,6 +31,7 @@ package struct ConnectionFacts: Hashable, Sendable {
     package var isVerified: Bool
     /// The entry of `sourceAddresses` that was used, if any.
     package var source: String?
+    package var proof = HostProof.nothing
 
     package init(
         connect: Duration? = nil, greeting: Duration? = nil, certificateExpiry: WallTime? = nil,
@@ -85,6 +86,8 @@ package enum NodeEvent: Sendable {
         ConnectionID, Capabilities, remote: String, tls: String, ConnectionFacts = ConnectionFacts())
     /// `.connect` failed at some stage before MAIL.
     indirect case connectionFailed(ConnectionID, UpstreamFailure)
+    /// Answers `.findHosts`.
+    indirect case hostsFound(upstream: String, domain: String, Result<MailHosts, DomainFailure>)
     /// A direct `.connect` failed because of the recipient domain or its hosts. Local failures use `.connectionFailed`.
     indirect case domainFailed(ConnectionID, DomainFailure)
     /// The final dot of the connection's current transaction was sent, so the next transaction may be pipelined.

@@ -24,6 +24,7 @@ extension Node {
         if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
         waits.lifetimes = Lifetimes(configuration)
         outbound.hasFeedback = new.upstreams.contains(where: \.isConfirmed)
+        outbound.resetSites()
         if new.routes != before.routes { checks.routesChanged() }
         if new.upstreams != before.upstreams || new.routes != before.routes
             || new.bounces.upstreams != before.bounces.upstreams

@@ -21,9 +21,10 @@ package struct Upstream: Hashable, Sendable {
     package var addresses: [String]
     /// For `mx` only: the port of the MX hosts.
     package var port: UInt16 = 25
-    /// For `mx` only: the limit on simultaneous connections to one recipient domain, divided evenly among the live
-    /// nodes.
-    package var maximumConnectionsPerDomain = 5
+    /// For `mx` only: the limit on simultaneous connections to one MX site. Nil leaves it to `SiteLimits`.
+    package var maximumConnectionsPerDomain: Int?
+    /// For `mx` only: the DNS zones of the blocklists in which to look for the source addresses.
+    package var blocklists: [String] = []
     package var tls: TLSMode = .opportunistic
     package var implicitTLS = false
     /// The name to verify the server's certificate against. Nil uses the host of the address.
@@ -39,6 +40,8 @@ package struct Upstream: Hashable, Sendable {
     /// The name given with EHLO; the relay's hostname when nil.
     package var helo: String?
     package var sourceAddresses: [String] = []
+    /// The EHLO names of the source addresses that have their own.
+    package var sourceNames: [String: String] = [:]
     /// The relative share of the mail, 0 or more. With 0, the upstream gets mail only when no other is usable.
     package var weight = 1.0
     /// The operator's declaration that the upstream's verdicts are final, and that no mail may bypass it while it works. Nil, for
@@ -47,6 +50,8 @@ package struct Upstream: Hashable, Sendable {
     package var maximumConnections = 20
     package static let connectionRange = 1...10_000
     package var maximumMessagesPerConnection = 100
+    /// For `mx` only: whether `maximumMessagesPerConnection` was set, and so overrides the providers' defaults.
+    package var hasOwnMessageLimit = false
     package var idleTimeout = Duration.seconds(5)
     package var pipelining = true
     /// Whether to send content with BDAT if the server offers CHUNKING.
@@ -89,6 +94,11 @@ package struct Upstream: Hashable, Sendable {
 }
 
 extension Upstream {
+    /// The EHLO name for connections from this entry of `sourceAddresses`; nil for the relay's hostname.
+    package func helo(from source: String?) -> String? { source.flatMap { sourceNames[$0] } ?? helo }
+
+    package var heloNames: [String] { [helo].compactMap(\.self) + sourceNames.values.sorted() }
+
     /// Amazon SES replaces these fields in every message, after Baton has signed it.
     package static let fieldsReplacedBySES = ["date", "message-id"]
 

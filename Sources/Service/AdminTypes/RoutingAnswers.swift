@@ -1,6 +1,6 @@
 package import Node
 internal import Primitives
-internal import Routing
+package import Routing
 
 /// Where a message would go, and why. One node's view suffices, because all nodes route by shared statistics.
 package struct ExplainAnswer: Codable, Hashable, Sendable {
@@ -22,6 +22,8 @@ package struct ExplainAnswer: Codable, Hashable, Sendable {
         /// Why this upstream cannot be chosen now; nil if it can.
         package var obstacle: String?
         package var nextProbeSeconds: Double?
+        /// With direct delivery, the limits at the recipient's MX site.
+        package var siteLimits: SiteLimits?
     }
 
     package var from: String
@@ -65,7 +67,8 @@ extension ExplainAnswer.Upstream {
         self.init(
             name: upstream.name, tier: why.tier, configured: why.configured, health: why.health,
             reputation: why.reputation, headroom: why.headroom, cost: why.cost, weight: why.weight, share: why.share,
-            obstacle: why.obstacle?.rawValue, nextProbeSeconds: why.nextProbe.map { max(0, ($0 - now).inSeconds) })
+            obstacle: why.obstacle?.rawValue, nextProbeSeconds: why.nextProbe.map { max(0, ($0 - now).inSeconds) },
+            siteLimits: upstream.siteLimits)
     }
 }
 

@@ -44,7 +44,7 @@ extension Configuration {
 
     func readDirect(_ section: ConfigurationSection, into upstream: inout Upstream) {
         guard upstream.kind == .mx else {
-            for key in ["port", "maximumConnectionsPerDomain"] where section.value(key) != nil {
+            for key in ["port", "maximumConnectionsPerDomain", "blocklists"] where section.value(key) != nil {
                 section.error(key, "valid only with type: \"mx\"")
             }
             return
@@ -57,6 +57,10 @@ extension Configuration {
         upstream.port = section.integer("port", in: 1...65535).map { UInt16($0) } ?? upstream.port
         upstream.maximumConnections = 200
         upstream.maximumConnectionsPerDomain =
-            section.integer("maximumConnectionsPerDomain", in: 1...1000) ?? upstream.maximumConnectionsPerDomain
+            section.integer("maximumConnectionsPerDomain", in: 1...1000)
+        upstream.hasOwnMessageLimit = section.value("maximumMessagesPerConnection") != nil
+        upstream.blocklists = section.values("blocklists", "a DNS zone such as \"zen.spamhaus.org\"") {
+            isDomainName($0) && $0.contains(bytes: ".") ? $0 : nil
+        }
     }
 }

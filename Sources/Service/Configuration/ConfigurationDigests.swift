@@ -78,7 +78,7 @@ extension Configuration {
     private var sharedSections: KeyValuePairs<String, String> {
         let upstreams = upstreams.map { upstream in
             var shared = upstream
-            (shared.helo, shared.sourceAddresses) = (nil, [])
+            (shared.helo, shared.sourceAddresses, shared.sourceNames) = (nil, [], [:])
             return shared
         }
         // Format users explicitly, because the reflection in `canonical` is too slow for 100,000 users.

@@ -139,7 +139,10 @@ extension Configuration {
             },
             { name: "own", address: ["10.0.1.5:25"], weight: 30, authoritative: false },
             // Direct delivery to each recipient domain's MX hosts, with DANE and MTA-STS unless tls is "off".
-            { name: "direct", type: "mx", weight: 0, maximumConnections: 200, maximumConnectionsPerDomain: 5 },
+            { name: "direct", type: "mx", weight: 0, maximumConnections: 200,
+              // maximumConnectionsPerDomain: 10, // for each MX site; overrides the providers' defaults
+              // blocklists: ["zen.spamhaus.org"], // checked for the source addresses
+            },
           ],
 
           // Each try uses the first matching route. Without routes, any upstream may carry any mail. Conditions: recipientDomain,

@@ -13,7 +13,7 @@ extension Configuration {
             "maximumConnections", "maximumMessagesPerConnection", "idleTimeout", "pipelining", "chunking",
             "maximumRecipients", "maximumMessageSize", "nullSender", "timeouts", "rate", "account", "price", "budget",
             "warmup", "quotaReserve", "perProvider", "feedback", "envelopeSender", "spf", "singleSignature",
-            "defaultHeaders", "authoritative",
+            "defaultHeaders", "authoritative", "blocklists",
         ] + upstreamTLSKeys + upstreamLoginKeys
 
     mutating func readUpstreams(_ file: ConfigurationSection, _ directory: String) {
@@ -46,11 +46,8 @@ extension Configuration {
         readDirect(section, into: &upstream)
         readTLS(section, into: &upstream, directory)
         readLogin(section, into: &upstream, directory)
-        upstream.helo = section.string("helo")
-        if let helo = upstream.helo, !isDomainName(helo) {
-            section.error("helo", "expected a host name such as \"a.out.example.net\", got \"\(helo)\"")
-        }
-        upstream.sourceAddresses = section.addresses("sourceAddresses", "a local address such as \"10.0.1.9\"")
+        upstream.helo = readHelo(section)
+        readSources(section, into: &upstream)
         readSenderPolicy(section, into: &upstream)
         readUpstreamLimits(section, into: &upstream)
         readHeaderEdits(section, into: &upstream)
@@ -58,6 +55,36 @@ extension Configuration {
         readTimeouts(section, into: &upstream)
         readFeedback(section, into: &upstream, directory)
         upstreams.append(upstream)
+    }
+
+    private func readHelo(_ section: ConfigurationSection) -> String? {
+        let helo = section.string("helo")
+        if let helo, !isDomainName(helo) {
+            section.error("helo", "expected a host name such as \"a.out.example.net\", got \"\(helo)\"")
+        }
+        return helo
+    }
+
+    /// Each entry is an address, or `{ address, helo }`.
+    private func readSources(_ section: ConfigurationSection, into upstream: inout Upstream) {
+        let expectation = "a local address such as \"10.0.1.9\""
+        guard case .array? = section.value("sourceAddresses")?.kind else {
+            upstream.sourceAddresses = section.addresses("sourceAddresses", expectation)
+            return
+        }
+        for item in section.list("sourceAddresses") ?? [] {
+            var entry: ConfigurationSection?
+            if case .object = item.value.kind {
+                entry = ConfigurationSection(item.value, at: item.path, keys: ["address", "helo"], section.report)
+            }
+            let value = entry?.value("address") ?? item.value
+            guard case .string(let address) = value.kind, IPAddress(address) != nil else {
+                section.report.error(item.path, value.place, "expected \(expectation), got \(value.described)")
+                continue
+            }
+            upstream.sourceAddresses.append(address)
+            if let helo = entry.flatMap(readHelo) { upstream.sourceNames[address] = helo }
+        }
     }
 
     /// Warns of each relay host that may be the operator's own filter, and that mail could bypass. Must run after `readRoutes`.

@@ -23,8 +23,8 @@ extension Simulation {
             fail("\(name) with another reverse-path")
         }
         for recipient in transaction.request.recipients {
-            if let domain = link.domain, recipient.domainKey != domain {
-                return fail("\(name) for \(recipient) on a connection for \(domain)")
+            if let host = link.host, !internet.hosts(of: recipient.domainKey).tiers.joined().contains(host) {
+                return fail("\(name) for \(recipient) on a connection to \(host)")
             }
             guard let index = message.index(of: recipient.bytes) else {
                 return fail("\(name) for a stranger: \(recipient)")

@@ -14,7 +14,8 @@ extension Simulation {
         case .answer(let ticket, let answer): submissionAnswered(ticket, answer, machine)
         case .streamDurable(let stream, let bytes): machine.streamDurable[stream]? += bytes
         case .streamLost(let stream): machine.streamDurable[stream] = nil
-        case .connect(let connection, let upstream, let domain, _): connect(connection, upstream, domain, machine)
+        case .findHosts(let upstream, let domain): findHosts(of: domain, by: upstream, machine)
+        case .connect(let connection, let upstream, let target, _): connect(connection, upstream, target, machine)
         case .transact(_, let transaction) where poisoned.contains(transaction.message):
             crash(machine, on: transaction.message)
         case .transact(let connection, let transaction): transact(connection, transaction, machine)

@@ -18,8 +18,9 @@ final class Link {
     let id: ConnectionID
     unowned let machine: Machine
     let upstream: Int
-    /// With direct delivery, the recipient domain that the connection was opened for.
-    let domain: String?
+    let target: DirectTarget?
+    /// With direct delivery, the MX host that has accepted the connection.
+    var host: String?
     let process: Int
     var session: ClientSession
     var server = ServerDialogue()
@@ -39,16 +40,17 @@ final class Link {
     /// The number of the current timeout. Timers with an earlier number are ignored.
     var deadline = 0
 
-    init(id: ConnectionID, machine: Machine, upstream: Int, domain: String?, session: consuming ClientSession) {
+    init(id: ConnectionID, machine: Machine, upstream: Int, target: DirectTarget?, session: consuming ClientSession) {
         self.id = id
         self.machine = machine
         self.upstream = upstream
-        self.domain = domain
+        self.target = target
         self.session = session
         process = machine.process
     }
 
     var key: LinkID { LinkID(machine: machine.index, connection: id) }
+    var source: String? { target?.sources.first }
     var name: String { "\(machine.name) connection \(id.number)" }
     /// Whether the client's end is open, and the process that opened it still runs.
     var isAlive: Bool { isOpen && machine.process == process && machine.node != nil }
@@ -56,11 +58,11 @@ final class Link {
 
 /// Drives a `ClientSession` as the product's `UpstreamConnection` does.
 extension Simulation {
-    func connect(_ id: ConnectionID, _ name: String, _ domain: DirectDomain?, _ machine: Machine) {
+    func connect(_ id: ConnectionID, _ name: String, _ target: DirectTarget?, _ machine: Machine) {
         guard let index = upstreams.firstIndex(where: { $0.name == name }) else { return fail("connect to \(name)?") }
         let settings = upstreams[index].settings
         let link = Link(
-            id: id, machine: machine, upstream: index, domain: domain?.name,
+            id: id, machine: machine, upstream: index, target: target,
             session: ClientSession(
                 ClientSession.Configuration(
                     helo: "relay.example.com", tls: .opportunistic, pipelining: settings.pipelining,
@@ -72,13 +74,13 @@ extension Simulation {
         if count > settings.maximumConnections {
             fail("\(count) connections to \(name), which takes \(settings.maximumConnections)")
         }
-        if (domain == nil) != (settings.kind == .smtp) {
-            fail("a connection to \(name) for \(domain?.name ?? "no domain")")
+        if (target == nil) != (settings.kind == .smtp) {
+            fail("a connection to \(name) for \(target?.domain ?? "no domain")")
         }
         if let (wait, failure) = barrierFailure(link) {
             return later(wait, link) { [unowned self] in failConnect(link, failure) }
         }
-        if let domain, let failure = domainFailure(domain.name, index) {
+        if let target, let failure = domainFailure(target.domain, index) {
             return later(wire() + wire(), link) { [unowned self] in failConnect(link, failure) }
         }
         if strikes(.refuseConnect, index) {
@@ -87,7 +89,9 @@ extension Simulation {
         if strikes(.hangConnect, index) {
             return later(settings.timeouts.connect, link) { [unowned self] in failConnect(link, "no answer in time") }
         }
-        later(wire() + wire(), link) { [unowned self] in
+        let timeouts = settings.timeouts.connect * chooseHost(for: link)
+        later(timeouts + wire() + wire(), link) { [unowned self] in
+            if target != nil, link.host == nil { return failConnect(link, "no answer in time") }
             act(link) { session, actions in session.start(&actions) }
             greet(link)
         }
@@ -98,7 +102,7 @@ extension Simulation {
     }
 
     private func failConnect(_ link: Link, _ failure: UpstreamFailure) {
-        if link.domain != nil { return failConnect(link, DomainFailure(failure, remote: "")) }
+        if link.target != nil { return failConnect(link, DomainFailure(failure, remote: link.host ?? "mx")) }
         guard link.isOpen else { return }
         forget(link)
         if failure.stage == .connect { upstreams[link.upstream].unreachableFrom.insert(link.machine.index) }
@@ -227,7 +231,7 @@ extension Simulation {
             feed(
                 link.machine,
                 .connected(
-                    link.id, capabilities, remote: "\(name).example[192.0.2.1]:25", tls: "",
+                    link.id, capabilities, remote: "\(link.host ?? name + ".example")[192.0.2.1]:25", tls: "",
                     ConnectionFacts(isVerified: capabilities.requireTLS)))
         case .wait(let kind): arm(link, kind)
         case .finished(let result):
@@ -238,8 +242,9 @@ extension Simulation {
             link.isKnownEnded = true
             feed(
                 link.machine,
-                link.domain == nil
-                    ? .connectionFailed(link.id, failure) : .domainFailed(link.id, DomainFailure(failure, remote: "")))
+                link.target == nil
+                    ? .connectionFailed(link.id, failure)
+                    : .domainFailed(link.id, DomainFailure(failure, remote: link.host ?? "mx")))
         case .close:
             if !link.isKnownEnded { feed(link.machine, .connectionClosed(link.id)) }
             link.isKnownEnded = true

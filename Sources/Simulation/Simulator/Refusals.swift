@@ -89,7 +89,7 @@ extension Simulation {
 
     /// Sends the refusal and returns true if the upstream refuses this sender at this stage, or has an incident there.
     func refusesSender(_ path: [UInt8]?, at stage: Refusal.Stage, _ link: Link) -> Bool {
-        if suffersIncident(at: stage, link) { return true }
+        if suffersIncident(at: stage, link) || hostRefuses(at: stage, link) { return true }
         let upstream = upstreams[link.upstream]
         guard let refusal = upstream.refusal, refusal.stage == stage, let path, upstream.refusedSenders.contains(path)
         else { return false }

@@ -6,7 +6,7 @@ import SMTP
 extension Simulation {
     func greet(_ link: Link) {
         let upstream = link.upstream
-        if suffersIncident(at: nil, link) { return }
+        if suffersIncident(at: nil, link) || hostRefuses(at: nil, link) { return }
         if strikes(.hang, upstream) { return link.server.phase = .silent }
         if strikes(.drop, upstream) { return hangUp(link) }
         if strikes(.greetPermanent, upstream) {
@@ -118,7 +118,8 @@ extension Simulation {
         if isExtended, strikes(.refuseEHLO, link.upstream) {
             return reply(random.pick([answer(502, 5, 5, 1, "what?"), answer(451, 4, 3, 0, "not now")]), link)
         }
-        let offers = upstreams[link.upstream].capabilities
+        var offers = upstreams[link.upstream].capabilities
+        if case .limitsRecipients(let limit) = internet.behaviour(of: link.host) { offers.recipientLimit = limit }
         if !isExtended { upstreams[link.upstream].offerNothing() }
         link.server.offers = isExtended ? offers : Capabilities()
         var lines = [upstreams[link.upstream].name]
@@ -191,6 +192,7 @@ extension Simulation {
         let upstream = link.upstream
         guard link.server.hasMail else { return reply(answer(503, 5, 5, 1, "MAIL first"), link) }
         if refusesSender(link.server.reversePath, at: .rcpt, link) { return }
+        if hostRefuses(address, link) { return }
         if barrier(link) == .blockedAtRecipient {
             return reply(answer(554, 5, 7, 1, "<relay[192.0.2.7]>: Client host rejected: Access denied"), link)
         }

@@ -42,6 +42,7 @@ package final class Simulation {
     /// Epochs whose owner has begun to hand over stranded mail.
     var strandedJournals: Set<JournalEpoch> = []
     var upstreams: [SimulatedUpstream]
+    var internet = SimulatedInternet()
     var links: [LinkID: Link] = [:]
     /// Whether any machine's wall clock has stepped.
     var hasStepped = false

@@ -32,6 +32,7 @@ extension NodeEvent {
         case .submitterGone(let id): "the client of \(id.short) is gone"
         case .connected(let connection, _, let remote, _, _): "connection \(connection.number) ready: \(remote)"
         case .connectionFailed(let connection, let failure): "connection \(connection.number) failed: \(failure)"
+        case .hostsFound(_, let domain, let result): "hosts of \(domain): \(result.map(\.tiers))"
         case .domainFailed(let connection, let failure): "connection \(connection.number) failed: \(failure.reply)"
         case .transactionProgressed(let id): "connection \(id.number) makes progress"
         case .connectionSilent(let id): "connection \(id.number) is silent"
@@ -92,8 +93,10 @@ extension NodeEffect {
         case .answer(let ticket, .refused(let reply)): "ticket \(ticket.number) refused: \(reply)"
         case .streamDurable(let stream, let bytes): "stream \(stream.number): \(bytes) bytes durable"
         case .streamLost(let stream): "stream \(stream.number) lost"
-        case .connect(let connection, let upstream, let domain, _):
-            "connect \(connection.number) to \(upstream)" + (domain.map { " for \($0)" } ?? "")
+        case .findHosts(_, let domain): "find the hosts of \(domain)"
+        case .connect(let connection, let upstream, let target, _):
+            "connect \(connection.number) to \(upstream)"
+                + (target.map { " for \($0.domain) from \($0.sources)" } ?? "")
         case .transact(let connection, let transaction):
             "connection \(connection.number): transaction \(transaction.request.id), \(transaction.message.short) "
                 + "attempt \(transaction.attempt), for \(transaction.request.recipients.map(\.description))"
@@ -132,7 +135,7 @@ extension NodeEffect {
         case .close(let connection): 15 ^ connection.number << 8
         case .commandAnswer(let ticket, _): 16 ^ ticket.number << 8
         case .recorded(let ticket, _): 17 ^ ticket.number << 8
-        case .forgotten, .asked, .answered, .suppressions, .quarantineChanged: 18
+        case .forgotten, .asked, .answered, .suppressions, .quarantineChanged, .findHosts: 18
         case .note: 19
         case .drainSessions: 20
         case .admitSessions: 21

@@ -27,6 +27,7 @@ struct Options: Sendable {
     var refusals: [Refusal] = []
     var replyRun = ReplyRun.refusals
     var checksRestraint = false
+    var deliversDirectly = false
     var changesMembership = false
     var collectsEvents = false
     var hasProducers = false
@@ -77,6 +78,7 @@ struct Options: Sendable {
               --incidents F one upstream fails or stalls, with wordings from table F; mail must leave by another in 15 s
               --status F    compares the headline of baton status with what happens to mail; wordings from table F
               --restraint   verdicts stay final, a slow upstream keeps its mail, and new mail leaves soon after an outage
+              --direct      MX sites misbehave under every kind of limit; healthy sites are not delayed
               --membership  nodes are drained, removed and forgotten, and zones fail; what Baton allows strands no mail
               --mutant NAME disables this safety check and runs until a seed detects it ('--mutants' lists them)
               --scaling     prints the traffic between 3, 9 and 27 nodes, per message and per idle second
@@ -116,6 +118,7 @@ struct Options: Sendable {
             case "--events": options.collectsEvents = true
             case "--reports": options.hasLateReports = true
             case "--restraint": options.checksRestraint = true
+            case "--direct": options.deliversDirectly = true
             case "--membership": options.changesMembership = true
             case "--stale": options.hasStaleNodes = true
             case "--keys": options.hasKeys = true

@@ -61,6 +61,7 @@ enum Runs {
         RunningSeeds.set(job, seed, nodes: nodes)
         defer { RunningSeeds.set(job, 0, nodes: 0) }
         if options.checksRestraint { return RestraintRun.run(seed: seed, trace: options.traces ? { say($0) } : nil) }
+        if options.deliversDirectly { return DirectRun.run(seed: seed, trace: options.traces ? { say($0) } : nil) }
         if options.changesMembership {
             return MembershipRun.run(
                 seed: seed, nodes: max(3, nodes), mutant: mutant, trace: options.traces ? { say($0) } : nil)
@@ -150,7 +151,7 @@ enum Runs {
                         (options.hasProducers, " --producers"), (options.collectsEvents, " --events"),
                         (options.hasKeys, " --keys"), (options.hasStaleNodes, " --stale"),
                         (options.hasLateReports, " --reports"), (options.checksRestraint, " --restraint"),
-                        (options.changesMembership, " --membership"),
+                        (options.changesMembership, " --membership"), (options.deliversDirectly, " --direct"),
                     ]
                     let kind =
                         options.refusals.isEmpty ? "--nodes \(nodes)" + modes.filter(\.0).map(\.1).joined() : table

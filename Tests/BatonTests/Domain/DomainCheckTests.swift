@@ -11,7 +11,7 @@ import Testing
 @testable import SenderDomains
 
 /// Zone lines `name TYPE value` as the only DNS there is.
-private struct Zone {
+struct Zone {
     var lines: [String]
 
     func lookUp(_ name: String, _ type: DNSRecordType) async throws(DNSError) -> DNSAnswer {
@@ -22,6 +22,7 @@ private struct Zone {
             guard words[0] == name, words[1] == "\(type)".uppercased() else { continue }
             switch type {
             case .txt: records.append(.text(Array(words[2].utf8)))
+            case .ptr: records.append(.name(words[2]))
             case .mx: records.append(.mailExchange(preference: 10, exchange: words[2]))
             default: if let address = IPAddress(words[2]) { records.append(.address(address)) }
             }

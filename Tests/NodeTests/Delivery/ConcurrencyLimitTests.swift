@@ -19,7 +19,7 @@ struct ConcurrencyLimitTests {
     func reduces(rejection: Told, kind: Upstream.Kind) throws {
         let probe = NodeProbe("up") { $0.upstreams[0].kind = kind }.started()
         let ids = (0..<2).map { _ in probe.submit().id }
-        for upstream in probe.wanted { try probe.connect(upstream) }
+        while let upstream = probe.wanted.first { try probe.connect(upstream) }
         probe.end(try probe.transaction(of: ids[1]), rejection, usable: rejection.reply?.code != 421)
         #expect(probe.wanted.isEmpty && probe.runningCount == 1)
         for id in ids { try probe.deliver(id) }

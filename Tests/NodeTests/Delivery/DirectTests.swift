@@ -5,7 +5,6 @@ import SMTP
 import TestSupport
 import Testing
 
-/// An upstream that delivers directly: connections belong to recipient domains.
 @Suite("Direct delivery", .timeLimited)
 struct DirectTests {
     private static let silence = DomainFailure(Reply(451, 4, 4, 1, "no host answers"), isSilent: true)
@@ -34,7 +33,7 @@ struct DirectTests {
         #expect(probe.message(id) == nil)
     }
 
-    @Test("a connection is used again for its domain, and for no other")
+    @Test("a connection is used again for its domain, and for no other site")
     func reuse() throws {
         let probe = probe()
         probe.submit(to: "a@one.example")
@@ -47,28 +46,11 @@ struct DirectTests {
         #expect(probe.wantedDomains == ["two.example"])
     }
 
-    @Test("mail that needs no TLS has connections of its own (RFC 8689 §5)")
-    func withoutTLS() throws {
-        let probe = probe()
-        probe.submit(to: "a@one.example")
-        try probe.connect(for: "one.example")
-        probe.end(try probe.transaction(), .delivered)
-        probe.submit(to: "b@one.example", change: { $0.envelope.options.tls = .optional })
-        #expect(probe.runningCount == 0 && probe.wantedDomains == ["one.example"])
-        #expect(
-            Set(probe.domains.values) == [
-                DirectDomain("one.example"), DirectDomain("one.example", isTLSOptional: true),
-            ])
-        try probe.connect(for: "one.example")
-        probe.end(try probe.transaction(), .delivered)
-        #expect(probe.status.queue.messages == 0)
-    }
-
     @Test("a domain gets no more connections than it may have, and an idle one makes way for another domain")
     func limits() throws {
         let probe = probe { $0.upstreams[0].maximumConnections = 2 }
         for number in 0..<6 { probe.submit(to: "r\(number)@one.example") }
-        #expect(probe.wantedDomains == ["one.example", "one.example"])
+        #expect(probe.wantedDomains == ["one.example"], "the second waits for the first greeting")
         try probe.connect(for: "one.example")
         try probe.connect(for: "one.example")
         probe.submit(to: "x@two.example")
@@ -106,10 +88,15 @@ struct DirectTests {
     func deadDomain() throws {
         let probe = probe()
         let dead = (0..<20).map { probe.submit(to: "r\($0)@dead.example").id }
-        while probe.wantedDomains.contains("dead.example") { try probe.fail("dead.example", DirectTests.silence) }
+        var failures = 0
+        for _ in 0..<60 where failures < 5 {
+            probe.advance(.seconds(1))
+            guard !probe.wantedDomains.isEmpty else { continue }
+            try probe.fail("dead.example", DirectTests.silence)
+            failures += 1
+        }
         #expect(probe.status.upstreams[0].state == .up)
-        #expect(dead.filter { probe.message($0)?.state == .retrying }.count == 5)
-        #expect(dead.filter { probe.message($0)?.state == .due }.count == 15, "the rest is parked")
+        #expect(dead.count { probe.results($0) == ["deferred"] } == 5, "the rest waits without using up a try")
         #expect(probe.message(dead[0])?.recipients[0].lastReply == "451 4.4.1 no host answers")
         let living = probe.submit(to: "r@living.example").id
         try probe.connect(for: "living.example")
@@ -158,7 +145,7 @@ struct DirectTests {
         }
         #expect(probe.status.upstreams[0].state == .down)
         let late = probe.submit(to: "r@late.example").id
-        try probe.connect("smart")
+        while probe.wanted.contains("smart") { try probe.connect("smart") }
         probe.end(try probe.transaction(of: late), .delivered)
         // Probes go round domains that are waited for, until one answers anything.
         probe.advance(.seconds(3))

@@ -106,7 +106,7 @@ struct GreylistingTests {
     func greeting() throws {
         let probe = node(.mx)
         probe.submit()
-        var failure = DomainFailure(reply)
+        var failure = DomainFailure(UpstreamFailure(stage: .greeting, reply: reply, text: ""), remote: "mx")
         failure.source = second
         try probe.fail("b.example", failure)
         probe.advance(.minutes(1))

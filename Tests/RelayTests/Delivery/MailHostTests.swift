@@ -11,8 +11,9 @@ import Testing
 @Suite("MX hosts of a domain", .timeLimited)
 struct MailHostTests {
     private func hosts(_ answer: DNSAnswer, of domain: String = "d.example") -> Result<[String], DomainFailure> {
-        var random = SystemRandomNumberGenerator()
-        return MailHost.hosts(of: domain, answer, own: ["relay.example"], random: &random).map { $0.map(\.name) }
+        return MailHost.hosts(of: domain, answer, own: ["relay.example"]).map {
+            MailHosts(sorted: $0, answer).inOrderOfTrial()
+        }
     }
 
     private func exchanges(_ pairs: (UInt16, String)...) -> DNSAnswer {
@@ -87,6 +88,9 @@ struct MailHostTests {
         "what contradicts direct delivery is told by path",
         arguments: [
             (", address: [\"a:25\"]", "", "upstreams[0].address"), (", port: 0", "", "upstreams[0].port"),
+            (", sourceAddresses: [{ helo: \"a.example\" }]", "", "upstreams[0].sourceAddresses[0]"),
+            (", sourceAddresses: [{ address: \"::1\", helo: \"a b\" }]", "", "upstreams[0].sourceAddresses[0].helo"),
+            (", blocklists: [\"spamhaus\"]", "", "upstreams[0].blocklists[0]"),
             (", serverName: \"a\"", "", "upstreams[0].serverName"),
             (", authenticationWithoutTls: true", "", "upstreams[0].authenticationWithoutTls"),
             ("", ", dns: { servers: [\"ns.example\"] }", "dns.servers[0]"),

@@ -20,6 +20,14 @@ enum RoutingText {
         let head = "\(printable(answer.to)) · \(route) · provider \(printable(answer.provider)) · \(next)"
         var hosts = (answer.mailHosts ?? []).map { "  " + cut(printable($0), TextTable.width - 2) }
         if !hosts.isEmpty { hosts = ["", "MX hosts, in the order in which they are tried:"] + hosts }
+        for upstream in answer.upstreams {
+            guard let limits = upstream.siteLimits else { continue }
+            hosts += [
+                "", "Limits of \(upstream.name) at these hosts:",
+                "  \(limits.connections) connections (\(limits.connectionsFrom))",
+                "  \(limits.messages) messages per connection (\(limits.messagesFrom))",
+            ]
+        }
         var notes = answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
         if let rewrite = answer.rewrite { notes += folded("rewritten    \(printable(rewrite))", TextTable.width) }
         return ([cut(head, TextTable.width)] + notes + [""] + table.lines + hosts).joined(separator: "\n") + "\n"

@@ -94,7 +94,23 @@ enum UpstreamText {
         if upstream.state == .disabled {
             lines.append("disabled     by an operator; to undo, run: baton upstreams enable \(upstream.name)")
         }
+        if let sources = upstream.sources { lines += [""] + table(sources) + [""] }
         return lines.joined(separator: "\n") + "\n"
+    }
+
+    private static func table(_ sources: [SourceStatus]) -> [String] {
+        var table = TextTable([
+            ("NODE", .left), ("SOURCE", .left), ("EHLO", .left), ("SENT", .right), ("4xx", .right), ("5xx", .right),
+            ("TRUST", .right), ("BLOCKED AT", .left),
+        ])
+        for source in sources {
+            table.add([
+                source.node, source.address, source.helo, grouped(source.sent), grouped(source.deferred),
+                grouped(source.failed),
+                "\(source.trust)", source.blockedAt.isEmpty ? "-" : printable(source.blockedAt.joined(separator: " ")),
+            ])
+        }
+        return table.lines
     }
 
     private static func troubleLines(_ trouble: UpstreamStatus.Trouble) -> [String] {

@@ -14,8 +14,7 @@ struct Lane: ~Copyable, Sendable {
         case fresh
         case reserved
         case paced(ProviderID?, PriorityQueue<JobKey>.Handle)
-        /// The job is in its domain's queue (`DomainLines`). It may also be in `first` or `retries`, to trigger a new connection.
-        case domain(DomainKey, PriorityQueue<JobKey>.Handle, turn: PriorityQueue<JobKey>.Handle, isRetry: Bool)
+        case site(Sites.Place)
     }
 
     /// Jobs that wait for the same limits.
@@ -44,13 +43,14 @@ struct Lane: ~Copyable, Sendable {
     /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
     var lackedQuota: (provider: ProviderID, at: Instant)?
     var isPaused: Bool { takenBack >= QueueReview.perTurn }
-    /// Non-nil with direct delivery. `first` and `retries` then only decide which domain gets the next new connection.
-    var domains: DomainLines?
+    let isDirect: Bool
+    /// With direct delivery, jobs wait here, and not in `first`, `retries`, `fresh` or `paced`.
+    var sites = Sites()
     private var first = PriorityQueue<JobKey>()
     private var retries = PriorityQueue<JobKey>()
     /// Jobs whose reused connection turned out to be dead. They need a new connection.
     private var fresh = Deque<JobKey>()
-    /// Greylisted jobs, each waiting for the connection that has its source address. At most one per connection.
+    /// Greylisted and direct jobs, each waiting for the connection that was opened for it.
     private var reserved: [(job: JobKey, connection: ConnectionID)] = []
     /// The greylisted job whose source address the next new connection should use.
     var lastGreylisted: JobKey?
@@ -61,7 +61,7 @@ struct Lane: ~Copyable, Sendable {
     /// Whether the upstream was last marked down because it allowed no further connection.
     var isDownForConcurrency = false
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
-    private(set) var paced: [Paced] = []
+    private var paced: [Paced] = []
     private var pacedTurn = 0
     /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
     /// linear search beats hashing.
@@ -83,7 +83,7 @@ struct Lane: ~Copyable, Sendable {
     init(_ upstream: Upstream) {
         self.upstream = upstream
         replacesNullSender = !upstream.nullSender
-        if upstream.kind == .mx { domains = DomainLines() }
+        isDirect = upstream.kind == .mx
     }
 
     /// Applies new settings, and forgets what was learned under the old ones. The upstream's name and type do not
@@ -97,22 +97,27 @@ struct Lane: ~Copyable, Sendable {
 
     var maximumRecipients: Int { max(1, min(upstream.maximumRecipients, recipientLimit, refusedCount / 2)) }
     /// The number of jobs that a connection can take now.
-    var readyCount: Int { domains?.jobCount ?? (first.count + retries.count + fresh.count) }
+    var readyCount: Int { isDirect ? (isPaced ? 0 : sites.jobCount) : first.count + retries.count + fresh.count }
     /// The number of ready jobs plus those that wait for a limit.
     func countWaiting() -> Int {
-        paced.isEmpty ? readyCount : paced.reduce(readyCount) { $0 + $1.queue.count }
+        if isDirect { return sites.jobCount }
+        return paced.isEmpty ? readyCount : paced.reduce(readyCount) { $0 + $1.queue.count }
     }
-    func hasReady() -> Bool { readyCount > 0 }
+    func hasReady() -> Bool { (isDirect ? sites.jobCount : readyCount) > 0 }
     var freshCount: Int { fresh.count }
     /// The number of jobs that a previously used connection can take.
     var reusableCount: Int { first.count + (retriesPausedUntil == nil ? retries.count : 0) }
 
     /// Whether an idle connection could take any message at once.
-    var isIdle: Bool { domains == nil && !idle.isEmpty }
+    var isIdle: Bool { !isDirect && !idle.isEmpty }
     /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
-    var mayProbe: Bool { connecting == 0 && open < upstream.maximumConnections && domains?.hasProbeDomains != false }
-    /// Whether a connection to this domain would have something to do.
-    func hasJobs(for domain: DomainKey?) -> Bool { domain.map { domains?.hasJobs($0) == true } ?? false }
+    var mayProbe: Bool {
+        connecting == 0 && open < upstream.maximumConnections && (!isDirect || sites.network.hasProbeDomains)
+    }
+
+    func room(allowed: Int) -> ConnectionRoom {
+        ConnectionRoom(allowed: allowed, busy: open - idle.count, slow: sites.slowCount)
+    }
 
     /// Queues a job behind those of the same user and destination.
     mutating func enqueue(_ job: JobKey, for key: FairKey, priority: Int8, isRetry: Bool) -> Standing {
@@ -140,28 +145,6 @@ struct Lane: ~Copyable, Sendable {
         isRetry ? .retry(retries.prepend(job, priority: priority)) : .first(first.prepend(job, priority: priority))
     }
 
-    /// Queues a job in its domain's line, at the head if `isFirst`.
-    mutating func enqueue(
-        _ job: JobKey, at domain: DirectDomain, for key: FairKey, priority: Int8, isRetry: Bool, isFirst: Bool = false
-    ) -> Standing {
-        guard let (line, place) = domains?.append(job, to: domain, for: key, priority: priority, isFirst: isFirst)
-        else {
-            return enqueue(job, for: key, priority: priority, isRetry: isRetry)
-        }
-        return takeTurn(job, at: line, place, for: key, priority: priority, isRetry: isRetry)
-    }
-
-    /// Queues a job for its turn to open a new connection to its domain.
-    mutating func takeTurn(
-        _ job: JobKey, at line: DomainKey, _ place: PriorityQueue<JobKey>.Handle, for key: FairKey, priority: Int8,
-        isRetry: Bool
-    ) -> Standing {
-        let turn =
-            isRetry
-            ? retries.append(job, for: key, priority: priority) : first.append(job, for: key, priority: priority)
-        return .domain(line, place, turn: turn, isRetry: isRetry)
-    }
-
     /// The next job for a connection. `allowed` is the current connection limit, of which retries may use `retryShare`.
     mutating func dequeue(isFresh: Bool, allowed: Int) -> JobKey? {
         if isFresh, let job = fresh.popFirst() { return job }
@@ -180,10 +163,7 @@ struct Lane: ~Copyable, Sendable {
         let waiting = reserved.map(\.job) + paced.indices.flatMap { paced[$0].queue.drain() }
         reserved = []
         paced = []
-        if let direct = domains?.removeAll(where: { _ in true }) {
-            _ = (first.drain(), retries.drain())
-            return direct + waiting
-        }
+        if isDirect { return sites.removeAll { _ in true } + waiting }
         return fresh.drain() + retries.drain() + first.drain() + waiting
     }
 
@@ -204,10 +184,7 @@ struct Lane: ~Copyable, Sendable {
         }
         reserved.removeAll { isOfProvider($0.job) }
         paced.removeAll { $0.queue.isEmpty }
-        if let direct = domains?.removeAll(where: isOfProvider) {
-            _ = (first.removeAll(where: isOfProvider), retries.removeAll(where: isOfProvider))
-            return direct + waiting
-        }
+        if isDirect { return sites.removeAll(where: isOfProvider) + waiting }
         let begun = fresh.drain()
         for job in begun where !isOfProvider(job) { fresh.append(job) }
         return begun.filter(isOfProvider) + first.removeAll(where: isOfProvider)
@@ -257,10 +234,25 @@ struct Lane: ~Copyable, Sendable {
     /// Makes all jobs that wait for limits due for another check, because the limits may have changed.
     mutating func askLimits(at now: Instant) {
         for index in paced.indices { paced[index].until = now }
+        if isDirect { sites.turns.askLimits(at: now) }
     }
 
     /// The earliest time at which a limit is checked again.
-    func nextPaced() -> Instant? { paced.isEmpty ? nil : paced.lazy.map(\.until).min() }
+    func nextPaced() -> Instant? {
+        if isDirect { return sites.turns.nextLimitCheck }
+        return paced.isEmpty ? nil : paced.lazy.map(\.until).min()
+    }
+
+    /// Whether any job waits for a limit.
+    var isPaced: Bool { nextPaced() != nil }
+
+    func waitsForLimit(_ standing: Standing) -> Bool {
+        switch standing {
+        case .paced: true
+        case .site(let place): sites.turns.need(of: place.site)?.isLimit == true
+        default: false
+        }
+    }
 
     mutating func remove(_ job: JobKey, at standing: Standing) {
         switch standing {
@@ -274,9 +266,7 @@ struct Lane: ~Copyable, Sendable {
             guard let index = paced.firstIndex(where: { $0.provider == provider }) else { break }
             paced[index].queue.remove(handle)
             if paced[index].queue.isEmpty { paced.remove(at: index) }
-        case .domain(let domain, let place, let turn, let isRetry):
-            domains?.remove(place, of: domain)
-            if isRetry { retries.remove(turn) } else { first.remove(turn) }
+        case .site(let place): sites.remove(at: place)
         }
     }
 }

@@ -37,10 +37,14 @@ struct LaneConnection: Sendable {
         var localAddress: Int?
         /// Whether the upstream supports DSN, and so sends success reports itself (RFC 3461 §5.2.1).
         var isReportedOn = false
+
+        var host: String { String(remote[..<(remote.lastIndex(of: "[") ?? remote.endIndex)]) }
     }
 
     let lane: Int
-    let domain: DomainKey?
+    @Rare var direct: DirectSession? = nil
+    /// For a direct connection that only tests the network, its domain.
+    @Rare var probed: String? = nil
     var source: Source
     /// The greylisted job whose source address was requested for this connection.
     var openedFor: JobKey?
@@ -60,10 +64,9 @@ struct LaneConnection: Sendable {
     /// When the last transaction ended, or the current one last made progress.
     var lastProgress: Instant
 
-    init(lane: Int, for domain: DomainKey?, at now: Instant) {
+    init(lane: Int, isDirect: Bool, at now: Instant) {
         self.lane = lane
-        self.domain = domain
-        source = Source(lane: lane, isDirect: domain != nil)
+        source = Source(lane: lane, isDirect: isDirect)
         idleSince = now
         lastProgress = now
     }

@@ -14,10 +14,11 @@ extension Node {
 
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
-        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID, _ lane: Int,
+        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID,
+        _ source: LaneConnection.Source,
         _ now: Now, _ effects: inout [NodeEffect]
     ) -> [UInt32] {
-        let job = handed.job
+        let (job, lane) = (handed.job, source.lane)
         let rejected = zip(handed.recipients, results).filter { recipient, result in
             guard let reply = result.reply, !reply.isSuccess else { return false }
             return classify(reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient).against
@@ -27,9 +28,8 @@ extension Node {
         retire(id, lane, now, &effects)
         let closing = outbound.connections.contains(id.key) ? 1 : 0
         let mayRetry: Bool
-        if outbound.lanes[lane].domains != nil {
-            let domain = domain(of: job)
-            mayRetry = outbound.lanes[lane].domains?.reduceLimit(of: domain, closing: closing) == true
+        if source.isDirect {
+            mayRetry = reduceSiteConnections(for: job, without: id, source, now)
         } else {
             let others = outbound.lanes[lane].open - closing
             router.monitor.record(.concurrencyLimit(others: others), of: lane, at: now.instant)
@@ -53,10 +53,9 @@ extension Node {
     private mutating func pauseRetries(for key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         let job = queue.jobs[key]
         let pauses = outbound.lanes[lane].retryPauses
-        let canFailOver = router.hasUsable(
-            route: job.route, provider: job.provider, excluding: job.tried | job.lacking | 1 << Router.Mask(lane),
-            isNullSender: queue[job.message].reversePath == nil, at: now.instant)
-        guard !canFailOver, pauses < Node.maximumConcurrencyRetries else { return false }
+        guard !hasOtherUpstream(for: key, than: lane, now), pauses < Node.maximumConcurrencyRetries else {
+            return false
+        }
         let pause = min(Node.shortestPause * (1 << pauses), Node.longestPause)
         outbound.lanes[lane].retryPauses += 1
         outbound.lanes[lane].retriesPausedUntil = now.instant + pause * (0.75 + 0.5 * random.fraction())

@@ -14,7 +14,7 @@ extension Node {
         if let own = outbound.lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
         let messageLimit = min(
             outbound.lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
-        outbound.lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max
+        if !connection.source.isDirect { outbound.lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max }
         let localAddress = outbound.lanes[lane].sourceIndex(of: facts.source)
         outbound.update(id) {
             $0.source.localAddress = localAddress
@@ -31,9 +31,8 @@ extension Node {
         if state != .serving { return close(id, now, &effects) }
         checks.connected(to: lane, at: now.instant)
         router.monitor.record(.tls(tls), of: lane, at: now.instant)
-        if let line = connection.domain, let domain = outbound.lanes[lane].domains?.name(line) {
-            outbound.lanes[lane].domains?.connected(line)
-            router.providers.learn(domain: domain.name, mxHost: String(remote.prefix { $0 != "[" }))
+        if connection.source.isDirect {
+            siteConnected(id, facts, now)
         } else if let expiry = facts.certificateExpiry {
             router.monitor.record(
                 .certificate(expiry: expiry, notice: facts.certificateNotice), of: lane, at: now.instant)
@@ -41,7 +40,12 @@ extension Node {
         let changes = router.monitor.record(
             .connected(connect: facts.connect, greeting: facts.greeting), of: lane, at: now.instant)
         if let job = outbound.lanes[lane].takeReserved(id) {
+            // If the job is routed again, no other may start on this connection meanwhile.
+            outbound.lanes[lane].sites.isPumping = true
             hand(to: id, reserved: job, now, &effects)
+            outbound.lanes[lane].sites.isPumping = false
+        } else if connection.probed != nil {
+            close(id, now, &effects)
         } else {
             outbound.lanes[lane].idle.append(id)
         }
@@ -91,7 +95,7 @@ extension Node {
     /// Marks the upstream as down when packets go unacknowledged. If all permitted connections hang, no new connection is opened
     /// whose failure would reveal the outage. Does nothing if the upstream responds on other connections, or with direct delivery.
     mutating func connectionSilent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let connection = outbound.connection(id), connection.domain == nil else { return }
+        guard let connection = outbound.connection(id), !connection.source.isDirect else { return }
         let lane = connection.lane
         guard router.monitor.health[lane].condition == .up, !hasRecentContact(lane) else { return }
         takeDown(
@@ -155,11 +159,12 @@ extension Node {
     /// mail.
     mutating func probe(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let at = nextProbe(lane), at <= now.instant else { return }
-        // With direct delivery, probe a domain that was reached recently or that mail waits for.
-        let domain = outbound.lanes[lane].domains?.nextProbeDomain()
-        if outbound.lanes[lane].domains != nil, domain == nil { return }
         router.monitor.record(.probeBegan, of: lane, at: now.instant)
-        open(lane, for: domain, now, &effects)
+        if let domain = outbound.lanes[lane].sites.network.nextProbeDomain() {
+            probe(lane, at: domain, now, &effects)
+        } else {
+            open(lane, now, &effects)
+        }
     }
 
     /// When to probe an upstream that is down; nil if it is up or no connection may be opened.
@@ -193,10 +198,8 @@ extension Node {
         outbound.lanes[lane].pipelinable.removeAll { $0 == id }
         outbound.connections.remove(id.key)
         if let job = outbound.lanes[lane].takeReserved(id) { enterLane(job, lane, atHead: true) }
-        if let line = connection.domain {
-            outbound.lanes[lane].domains?.closed(line, wasReady: connection.isReady)
-            renewTurn(at: line, lane)
-        }
+        if let site = connection.direct?.site { outbound.lanes[lane].sites.closed(id, to: site) }
+        if let domain = connection.probed { outbound.lanes[lane].sites.network.abandonProbe(of: domain) }
     }
 
     mutating func connectionClosed(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
@@ -228,14 +231,12 @@ extension Node {
         outbound.connections[id.key].present?.isDotSent = true
         outbound.connections[id.key].next?.begin(at: now.instant)
         guard outbound.connections[id.key].mayPipeline, outbound.lanes[lane].upstream.pipelining else { return }
-        if outbound.lanes[lane].domains == nil {
+        if let site = outbound.connections[id.key].direct?.site {
+            outbound.lanes[lane].sites.touch(site)
+        } else {
             outbound.lanes[lane].pipelinable.append(id)
-            pump(lane, now, &effects)
-        } else if outbound.lanes[lane].hasJobs(for: outbound.connections[id.key].domain),
-            outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
-        {
-            hand(to: id, now, &effects)
         }
+        pump(lane, now, &effects)
     }
 }
 

@@ -22,7 +22,7 @@ extension Node {
         // deadline.
         let health = router.monitor.checkConnections(to: lane, at: now.instant)
         guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
-        releasePaced(lane, now)
+        if !outbound.lanes[lane].isDirect { releasePaced(lane, now) }
         let lent = router.limits.connections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
@@ -33,10 +33,9 @@ extension Node {
             }
             if let connection = outbound.connection(spare), connection.present == nil { close(spare, now, &effects) }
         }
-        if outbound.lanes[lane].domains != nil {
-            let allowed = min(health.connections, lent)
+        if outbound.lanes[lane].isDirect {
             let mayOpen = health.mayOpen || outbound.lanes[lane].open == 0
-            return pumpDirect(lane, allowed: allowed, mayOpen: mayOpen && lent > 0, now, &effects)
+            return pumpDirect(lane, allowed: mayOpen ? lent : 0, now, &effects)
         }
         while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].idle.popLast()
@@ -71,17 +70,16 @@ extension Node {
     /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address.
     @discardableResult
     mutating func open(
-        _ lane: Int, for domain: DirectDomain? = nil, job: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]
+        _ lane: Int, to target: DirectTarget? = nil, job: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]
     ) -> ConnectionID {
-        let line = domain.flatMap { outbound.lanes[lane].domains?.opened(to: $0) }
-        let key = outbound.connections.insert(LaneConnection(lane: lane, for: line, at: now.instant))
+        let key = outbound.connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: now.instant))
         outbound.lanes[lane].open += 1
         reportConnections(lane)
         outbound.lanes[lane].connecting += 1
         let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { requiredSource(of: $0, lane) })
         if source != nil { outbound.connections[key].openedFor = job }
         effects.append(
-            .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, domain: domain, source: source))
+            .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, target: target, source: source))
         return ConnectionID(key)
     }
 
@@ -93,31 +91,21 @@ extension Node {
         let lane = outbound.connections[id.key].lane
         let isFresh = outbound.connections[id.key].used == 0
         let allowed = router.monitor.health[lane].allowedConnections
-        let isDirect = outbound.connections[id.key].domain != nil
         var movedToRetries = 0
         var first = reserved
         while first != nil || !outbound.lanes[lane].isPaused,
-            let key = first.take()
-                ?? (isDirect
-                    ? nextDirect(for: id, lane) : outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed))
+            let key = first.take() ?? outbound.lanes[lane].dequeue(isFresh: isFresh, allowed: allowed)
         {
             let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
             defer { mark.end() }
-            if !isDirect, !router.monitor.refusedSenders.isEmpty, movedToRetries < Node.maximumMovedToRetries,
+            if !router.monitor.refusedSenders.isEmpty, !outbound.lanes[lane].isDirect,
+                movedToRetries < Node.maximumMovedToRetries,
                 movesToRetries(key, lane, now)
             {
                 movedToRetries += 1
                 continue
             }
-            if takeBackForRule(key, lane, now) {
-                outbound.lanes[lane].takenBack += 1
-                continue
-            }
-            // While the job was queued, its destination may have been backed off or its delivery window may have
-            // closed.
-            let provider = queue.jobs[key].provider
-            if !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now) {
-                outbound.lanes[lane].count(-1, of: provider)
+            if takeBackUnsendable(key, lane, now) {
                 outbound.lanes[lane].takenBack += 1
                 continue
             }
@@ -138,15 +126,31 @@ extension Node {
                 if startOnIdleConnection(key, from: source, insteadOf: id, now, &effects) { continue }
                 return reconnect(id, for: key, now, &effects)
             }
-            outbound.lanes[lane].count(-1, of: provider)
+            outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
             queue.jobs[key].hasToken = false
             return transact(key, on: id, now, &effects)
         }
+        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.touch(site) }
         if outbound.connections[id.key].present == nil {
             outbound.lanes[lane].idle.append(id)
         } else if outbound.connections[id.key].present?.isDotSent == true {
             outbound.lanes[lane].pipelinable.append(id)
         }
+    }
+
+    /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
+    mutating func takeBackUnsendable(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+        if takeBackForRule(key, lane, now) { return true }
+        guard !waits.destinations.isEmpty || router.hasWindows else { return false }
+        let provider = queue.jobs[key].provider
+        let reserved = queue.jobs[key].hasToken ? nextRecipients(of: key, lane) : nil
+        guard !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now)
+        else { return false }
+        outbound.lanes[lane].count(-1, of: provider)
+        if let reserved {
+            router.limits.giveBack(upstream: lane, provider: provider, recipients: reserved, at: now.instant)
+        }
+        return true
     }
 
     /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
@@ -163,7 +167,7 @@ extension Node {
 
     private mutating func transact(_ key: JobKey, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         let lane = outbound.connections[id.key].lane
-        splitIfLong(key, lane, domainLimit: outbound.connections[id.key].capabilities.domainLimit)
+        if queue.jobs[key].recipients.count > 1 { splitIfLong(key, for: id) }
         let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
         let journal = queue[message].journal
         let transaction = outbound.transactions.insert(TransactionState(connection: id, journal: journal)).number
@@ -207,12 +211,16 @@ extension Node {
     }
 
     /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
-    ///
-    /// - Parameter domainLimit: The most recipient domains in one transaction (RFC 9422).
-    private mutating func splitIfLong(_ key: JobKey, _ lane: Int, domainLimit: Int?) {
-        let limit = outbound.lanes[lane].maximumRecipients
+    private mutating func splitIfLong(_ key: JobKey, for id: ConnectionID) {
+        let lane = outbound.connections[id.key].lane
+        let domainLimit = outbound.connections[id.key].capabilities.domainLimit
+        var limit = outbound.lanes[lane].maximumRecipients
+        if let site = outbound.connections[id.key].direct?.site {
+            let announced = outbound.connections[id.key].capabilities.recipientLimit ?? .max
+            limit = max(1, min(limit, announced, outbound.lanes[lane].sites[health: site].refusedCount / 2))
+        }
         let all = queue.jobs[key].recipients
-        guard all.count > limit || domainLimit != nil && all.count > 1 else { return }
+        guard all.count > limit || domainLimit != nil else { return }
         var now = Array(all.prefix(limit))
         if let domainLimit {
             let message = queue.jobs[key].message
@@ -223,10 +231,10 @@ extension Node {
                 return domains.contains(domain)
             }
             guard now.count < all.count else { return }
-            router.limits.giveBack(
-                upstream: lane, provider: queue.jobs[key].provider, recipients: min(all.count, limit) - now.count,
-                at: present.instant)
         }
+        router.limits.reduce(
+            upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane) - now.count,
+            at: present.instant)
         let chosen = Set(now)
         let rest = all.filter { !chosen.contains($0) }
         queue.jobs[key].recipients = now
@@ -236,14 +244,12 @@ extension Node {
             let job = queue.jobs[part]
             queue.jobs[part].place = .ready(upstream: lane)
             outbound.lanes[lane].count(1, of: job.provider)
-            queue.jobs[part].standing =
-                if outbound.lanes[lane].domains == nil {
-                    outbound.lanes[lane].enqueueFirst(part, priority: job.priority, isRetry: job.isRetry)
-                } else {
-                    outbound.lanes[lane].enqueue(
-                        part, at: domain(of: part), for: job.fairKey, priority: job.priority, isRetry: job.isRetry,
-                        isFirst: true)
-                }
+            if outbound.lanes[lane].isDirect {
+                enterSite(part, lane, atHead: true)
+            } else {
+                queue.jobs[part].standing = outbound.lanes[lane].enqueueFirst(
+                    part, priority: job.priority, isRetry: job.isRetry)
+            }
         }
     }
 
@@ -265,11 +271,9 @@ extension Node {
     mutating func enterLane(_ key: JobKey, _ lane: Int, atHead: Bool = false) {
         let (fairKey, priority) = (queue.jobs[key].fairKey, queue.jobs[key].priority)
         let (isRetry, isFirst) = (queue.jobs[key].isRetry, atHead || queue.jobs[key].hasBegun)
+        if outbound.lanes[lane].isDirect { return enterSite(key, lane, atHead: isFirst) }
         queue.jobs[key].standing =
-            if outbound.lanes[lane].domains != nil {
-                outbound.lanes[lane].enqueue(
-                    key, at: domain(of: key), for: fairKey, priority: priority, isRetry: isRetry, isFirst: isFirst)
-            } else if queue.jobs[key].needsFreshConnection {
+            if queue.jobs[key].needsFreshConnection {
                 outbound.lanes[lane].enqueueFresh(key)
             } else if isFirst {
                 outbound.lanes[lane].enqueueFirst(key, priority: priority, isRetry: isRetry)
@@ -300,6 +304,7 @@ extension Node {
         guard outbound.connections.contains(id.key) else { return }
         let source = outbound.connections[id.key].source
         let lane = source.lane
+        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.touch(site) }
         if outbound.connections[id.key].next?.id == result.id, let next = outbound.connections[id.key].next.take() {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
             return settle(next, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
@@ -356,7 +361,7 @@ extension Node {
     /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
     private mutating func mayHandAhead(to id: ConnectionID, _ now: Now) -> Bool {
         guard state == .serving, outbound.connections.contains(id.key), outbound.connections[id.key].mayPipeline,
-            outbound.connections[id.key].domain == nil, let present = outbound.connections[id.key].present,
+            !outbound.connections[id.key].source.isDirect, let present = outbound.connections[id.key].present,
             !outbound.transactions[SlabKey(number: present.id)].isAttemptCommitted, queue.jobs.contains(present.job)
         else { return false }
         let lane = outbound.connections[id.key].lane

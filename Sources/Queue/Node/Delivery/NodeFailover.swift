@@ -29,10 +29,11 @@ extension Node {
         if failure.cause != .stall, !failed.allSatisfy(\.isPermanent) { queue.jobs[job].isRefusedPermanently = false }
         // At the next upstream the job queues behind those already waiting.
         queue.jobs[job].hasBegun = false
+        if decision == .failOver { queue.jobs[job].direct = nil }
         let isFiltered =
             failure.cause == .spam
             && router.monitor.deliversOtherMail(lane, to: queue.jobs[job].provider, at: now.instant)
-        if decision == .bounce, !isChecked, !isFiltered, outbound.lanes[lane].domains == nil,
+        if decision == .bounce, !isChecked, !isFiltered, !outbound.lanes[lane].isDirect,
             failed.contains(where: \.isPermanent)
         {
             router.monitor.record(
@@ -67,6 +68,13 @@ extension Node {
         return decision == .secondOpinion ? secondOpinion(for: job, after: failure.upstream, now) : decision
     }
 
+    func hasOtherUpstream(for key: JobKey, than lane: Int, _ now: Now) -> Bool {
+        let job = queue.jobs[key]
+        return router.hasUsable(
+            route: job.route, provider: job.provider, excluding: job.tried | job.lacking | .only(lane),
+            isNullSender: queue[job.message].reversePath == nil, at: now.instant)
+    }
+
     private func remainingUpstreams(for job: JobKey, _ now: Now) -> FailoverPolicy.Remaining {
         let isNullSender = queue[queue.jobs[job].message].reversePath == nil
         let excluded = queue.jobs[job].tried | queue.jobs[job].lacking
@@ -98,7 +106,7 @@ extension Node {
 
     /// Whether the upstream's rate-limited backlog exceeds a minute. Mail that failed over to it could wait longer than an outage.
     private func hasLongBacklog(_ lane: Int, for provider: ProviderID) -> Bool {
-        guard !outbound.lanes[lane].paced.isEmpty else { return false }
+        guard outbound.lanes[lane].isPaced else { return false }
         let rate = outbound.lanes[lane].upstream.rates.map(\.perSecond).min() ?? .infinity
         let ofProvider = outbound.lanes[lane].demand.first { $0.provider == provider }?.count ?? 0
         return max(Double(outbound.lanes[lane].countWaiting()) / rate, Double(ofProvider) / router.pace(lane, provider))

@@ -54,9 +54,9 @@ extension Node {
     mutating func startOnIdleConnection(
         _ key: JobKey, from source: Int, insteadOf id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
-        let (lane, domain) = (outbound.connections[id.key].lane, outbound.connections[id.key].domain)
+        let lane = outbound.connections[id.key].lane
         let position = outbound.lanes[lane].idle.lastIndex {
-            outbound.connections[$0.key].source.localAddress == source && outbound.connections[$0.key].domain == domain
+            outbound.connections[$0.key].source.localAddress == source
         }
         guard let position, !queue.jobs[key].needsFreshConnection else { return false }
         let match = outbound.lanes[lane].idle.remove(at: position)
@@ -70,8 +70,7 @@ extension Node {
         let lane = outbound.connections[id.key].lane
         guard outbound.connections[id.key].present == nil else { return enterLane(key, lane, atHead: true) }
         close(id, now, &effects)
-        let domain = outbound.lanes[lane].domains == nil ? nil : domain(of: key)
-        let replacement = open(lane, for: domain, job: key, now, &effects)
+        let replacement = open(lane, job: key, now, &effects)
         queue.jobs[key].standing = outbound.lanes[lane].reserve(replacement, for: key)
     }
 }

@@ -23,19 +23,19 @@ extension Node {
     }
 
     /// If other jobs already wait for the limits that apply to this job, the end of their wait; otherwise nil.
-    mutating func waitForLimits(_ key: JobKey, _ lane: Int, _ now: Now) -> Instant? {
-        guard !outbound.lanes[lane].paced.isEmpty, let until = outbound.lanes[lane].pacedUntil(pacedQueue(key, lane)),
+    private mutating func waitForLimits(_ key: JobKey, _ lane: Int, _ now: Now) -> Instant? {
+        guard outbound.lanes[lane].isPaced, let until = outbound.lanes[lane].pacedUntil(pacedQueue(key, lane)),
             until > now.instant, isPaced(key, lane, now)
         else { return nil }
         return until
     }
 
-    private func pacedQueue(_ key: JobKey, _ lane: Int) -> ProviderID? {
+    func pacedQueue(_ key: JobKey, _ lane: Int) -> ProviderID? {
         let provider = queue.jobs[key].provider
         return router.limits.hasOwnLimits(upstream: lane, provider: provider) ? provider : nil
     }
 
-    private mutating func reserve(_ key: JobKey, _ lane: Int, _ now: Now) -> Limits.Taken {
+    mutating func reserve(_ key: JobKey, _ lane: Int, _ now: Now) -> Limits.Taken {
         let taken = router.limits.reserve(
             upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
             isPaced: isPaced(key, lane, now), at: now.instant)
@@ -55,7 +55,7 @@ extension Node {
         min(queue.jobs[key].recipients.count, outbound.lanes[lane].maximumRecipients)
     }
 
-    mutating func pace(_ key: JobKey, _ lane: Int, until: Instant) {
+    private mutating func pace(_ key: JobKey, _ lane: Int, until: Instant) {
         let provider = pacedQueue(key, lane)
         queue.jobs[key].standing = outbound.lanes[lane].pace(
             key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until)
@@ -74,13 +74,9 @@ extension Node {
             switch reserve(key, lane, now) {
             case .granted:
                 outbound.lanes[lane].servedPaced(source)
-                if outbound.lanes[lane].domains != nil {
-                    enterLane(key, lane)
-                } else {
-                    queue.jobs[key].standing = outbound.lanes[lane].enqueue(
-                        key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
-                        isRetry: queue.jobs[key].isRetry)
-                }
+                queue.jobs[key].standing = outbound.lanes[lane].enqueue(
+                    key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
+                    isRetry: queue.jobs[key].isRetry)
             case .wait(let until) where pacedQueue(key, lane) == source:
                 queue.jobs[key].standing = outbound.lanes[lane].paceFirst(
                     key, of: source, priority: queue.jobs[key].priority, until: until)
@@ -96,13 +92,16 @@ extension Node {
     /// Updates the counts for a job that has left its lane, and returns its reservation to the limits.
     mutating func leaveLane(_ key: JobKey, _ lane: Int) {
         outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
-        if queue.jobs[key].hasToken {
-            router.limits.giveBack(
-                upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
-                at: present.instant)
-            queue.jobs[key].hasToken = false
-        }
+        returnToken(of: key, lane)
         queue.jobs[key].place = .unplaced
         queue.jobs[key].standing = .none
+    }
+
+    mutating func returnToken(of key: JobKey, _ lane: Int) {
+        guard queue.jobs[key].hasToken else { return }
+        router.limits.giveBack(
+            upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
+            at: present.instant)
+        queue.jobs[key].hasToken = false
     }
 }

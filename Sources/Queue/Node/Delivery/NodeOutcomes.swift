@@ -151,7 +151,9 @@ extension Node {
         for (recipient, verdict) in chunk {
             record.results.append(
                 apply(verdict, to: Int(recipient), of: key, wait: wait, isReplyCut: chunk.count > 10, now))
-            if case .deferred = verdict, let greylisting = queue[key].recipients[Int(recipient)].greylisting,
+            // Mail can be greylisted and then be handed over on its way to another MX host, which counts as not sent.
+            if let greylisting = queue[key].recipients[Int(recipient)].greylisting,
+                [.deferred, .notSent].contains(record.results.last?.status),
                 outbound.lanes[greylisting.lane].upstream.name == settlement.upstream
             {
                 record.results[record.results.count - 1].greylistedSource =

@@ -29,7 +29,7 @@ extension Node {
         let upstream = outbound.lanes[lane].upstream
         let alternative = "or add another upstream to the route: baton upstreams show \(upstream.name)"
         guard router.monitor.congestion[lane].backlog.lacksConnections(at: now.instant) else {
-            guard !outbound.lanes[lane].paced.isEmpty else { return nil }
+            guard outbound.lanes[lane].isPaced else { return nil }
             // This is only a warning: a queue behind a rate limit is normal while bulk mail arrives.
             return (.warning, "its sending limits allow", "raise the limit if the provider allows it, \(alternative)")
         }

@@ -36,7 +36,7 @@ extension Node {
 
     /// Whose second opinions the job uses. A relay host judges the mail to all small domains itself, so those share one limit.
     private func opinionKey(_ job: JobKey, rejectedBy lane: Int) -> String {
-        let isRelayed = outbound.lanes[lane].domains == nil
+        let isRelayed = !outbound.lanes[lane].isDirect
         return judgedSender(job, at: isRelayed ? router.providers.name(queue.jobs[job].provider) : nil).key
     }
 

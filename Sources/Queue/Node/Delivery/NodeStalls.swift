@@ -37,7 +37,7 @@ extension Node {
             var sample = QueueSample()
             sample.ready = outbound.lanes[lane].readyCount
             sample.waiting = outbound.lanes[lane].countWaiting()
-            sample.isPaced = !outbound.lanes[lane].paced.isEmpty && router.limits.hasPaces
+            sample.isPaced = outbound.lanes[lane].isPaced && router.limits.hasPaces
             sample.connections = outbound.lanes[lane].open
             sample.stalls = stalled.filter { $0.lane == lane }.map(\.wait)
             let peers = sample.waiting > 0 ? router.peers(of: lane) : []
@@ -62,7 +62,7 @@ extension Node {
 
     /// How long a connection has been waiting for its relay host; nil unless that exceeds `stallLimit`.
     private func stalledTime(of connection: LaneConnection, stallLimit: Duration, _ now: Now) -> Duration? {
-        guard connection.domain == nil else { return nil }
+        guard !connection.source.isDirect else { return nil }
         var limit = stallLimit
         var since = connection.isReady ? nil : connection.idleSince
         if let handed = connection.present {

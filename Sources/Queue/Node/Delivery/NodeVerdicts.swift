@@ -24,6 +24,8 @@ extension Node {
             router.limits.refundBudget(
                 upstream: lane, recipients: handed.recipients.count, accepted: results.count(where: \.isDelivered))
         }
+        // The transaction's place in a provider's `maximumConnections` is free.
+        if source.isDirect { outbound.lanes[lane].askLimits(at: now.instant) }
         if let orphan = transaction?.orphan {
             return orphanEnded(
                 orphan, results, source, now, &effects)
@@ -45,18 +47,28 @@ extension Node {
         settlement.isReportedOn = source.isReportedOn
         settlement.facts = DeliveryFacts(
             queued: handed.began - handed.queued, transaction: now.instant - handed.began, provider: handed.provider)
-        if !isStale, let reason = reasonToRepeat(results, handed, lane) {
+        var reason = isStale ? nil : reasonToRepeat(results, handed, lane)
+        if source.isDirect, let id = transaction?.connection, reviewSession(id, handed.job, results, now, &effects) {
+            reason = "too many messages for one session"
+        }
+        if let reason {
             settlement.verdicts = zip(handed.recipients, results).map { ($0, .notSent($1.reply, reason)) }
             settlement.continuing = handed.recipients
             return finish(&settlement, now, &effects)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
-            settlement.continuing = applyConcurrencyLimit(results, handed, on: id, lane, now, &effects)
+            settlement.continuing = applyConcurrencyLimit(results, handed, on: id, source, now, &effects)
         }
         if watchesSenders, !isStale { countTried(handed, of: key, now) }
         var found = TransactionFindings()
         let limited = settlement.continuing.isEmpty ? nil : Set(settlement.continuing)
+        let actions =
+            source.isDirect && !isStale ? reviewDirect(handed, source, results, mayDetour: limited == nil, now) : nil
         for (recipient, result) in zip(handed.recipients, results) {
+            if let action = actions?[recipient], limited?.contains(recipient) != true {
+                found.add(action, for: recipient, at: result.stage, lane, to: &settlement)
+                continue
+            }
             switch result.outcome {
             case .delivered(let reply):
                 found.evidence.delivered += 1
@@ -90,16 +102,18 @@ extension Node {
                 settlement.verdicts.append((recipient, .notSent(reply, reason.description)))
                 settlement.continuing.append(recipient)
             case .notSent(let reason, let reply):
+                // A firewall or a proxy may end the session without a reply.
+                var isAboutNode = !source.isDirect
                 if let reply {
                     found.evidence.refusal = reply
                     let meaning = classify(reply, at: result.stage, handed.provider, key, recipient)
                     noteGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
+                    isAboutNode =
+                        source.isDirect ? meaning.blocksAddress(reply, at: result.stage) : reply.namesIPAddress
                 }
                 let text = reply ?? Reply(451, 4, 4, 2, reason.description)
                 let failure = Failure(upstream: lane, reply: text, stage: result.stage)
                 found.failed.append(FailedRecipient(recipient: recipient, failure: failure))
-                // A firewall or a proxy may end the session without a reply.
-                let isAboutNode = reply.map(\.namesIPAddress) ?? !source.isDirect
                 if isAboutNode { found.denial = text }
             }
         }
@@ -115,11 +129,11 @@ extension Node {
         learn(&found, handed, lane, now, &effects)
         if !failsOver, !found.failed.isEmpty { noteUndelivered(found, settlement, handed.job, now) }
         if limited == nil {
-            // Blame the recipient's domain for a relay host's failure only if no other upstream is left that might still succeed,
-            // and the relay host does not defer all domains. A probe always counts, so that parked mail can expire.
+            // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
+            // does not defer all domains. A probe always counts, so that parked mail can expire.
             let isOutage = router.monitor.results[lane].defersEverything && queue.jobs[handed.job].countedBy == nil
-            recordDomainResults(
-                handed, results, isDirect: source.isDirect, mayBlame: source.isDirect || !failsOver && !isOutage, now)
+            let mayBlame = source.isDirect ? settlement.continuing.isEmpty : !failsOver && !isOutage
+            recordDomainResults(handed, results, isDirect: source.isDirect, mayBlame: mayBlame, now)
         }
         finish(&settlement, now, &effects)
     }
@@ -131,11 +145,14 @@ extension Node {
         guard settlement.continuing.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred }) else {
             return
         }
-        awaitUpstreams(settlement.message, queue.jobs[job].tried, isAccess: found.isAccessRefused, now)
+        // One small site's trouble is not the upstream's.
+        let isOfSite = queue.jobs[job].provider == .other && found.failed.allSatisfy { $0.failure.cause == .unknown }
+        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.direct : 0)
+        awaitUpstreams(settlement.message, awaited, isAccess: found.isAccessRefused, now)
         awaitUnusableUpstreams(for: job, now)
         if found.objection?.kind == .spam, found.evidence.refusal == nil { return }
         guard found.evidence.delivered == 0, !found.evidence.isKnownDestinationFault else { return }
-        for failure in queue.jobs[job].failures ?? [] where outbound.lanes[failure.upstream].domains == nil {
+        for failure in queue.jobs[job].failures ?? [] where !outbound.lanes[failure.upstream].isDirect {
             router.monitor.record(.delayed(failure.reply), of: failure.upstream, at: now.instant)
         }
     }
@@ -215,6 +232,7 @@ extension Node {
         let key = queue.jobs[job].message
         var context = FailoverPolicy.Context()
         context.isDirect = source.isDirect
+        context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane, now)
         context.hasKnownProvider = queue.jobs[job].provider != .other
         context.isAuthoritative = router.monitor.authoritative.has(upstream: source.lane)
         context.deliversOtherMail = router.monitor.deliversOtherMail(
@@ -234,11 +252,16 @@ extension Node {
         _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, _ lane: Int
     ) -> String? {
         if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
-            outbound.lanes[lane].refusedCount = results.count
+            if let name = queue.jobs[handed.job].direct?.hosts.site {
+                let site = outbound.lanes[lane].sites.touch(.hosts(name))
+                outbound.lanes[lane].sites[health: site].refusedCount = results.count
+            } else {
+                outbound.lanes[lane].refusedCount = results.count
+            }
             return "too many recipients for one transaction"
         }
         let isReport = queue[queue.jobs[handed.job].message].reversePath == nil
-        guard isReport, outbound.lanes[lane].upstream.nullSender, outbound.lanes[lane].domains == nil,
+        guard isReport, outbound.lanes[lane].upstream.nullSender, !outbound.lanes[lane].isDirect,
             results.allSatisfy({ $0.refusesSender })
         else { return nil }
         // Switch senders once. If the substitute is rejected too, the null reverse-path was not the cause.
@@ -285,7 +308,7 @@ extension Node {
         if changes.contains(.stoppedRefusing) { effects.append(.note(.upstreamUp(name))) }
         if changes.contains(.stoppedDeferring), waits.upstreams.tryRefused(by: lane, now) {
             waits.destinations.probeAll(onlyRelayed: true)
-        } else if changes.contains(.stoppedRefusing) || found.hasAccessAgain && outbound.lanes[lane].domains == nil {
+        } else if changes.contains(.stoppedRefusing) || found.hasAccessAgain && !outbound.lanes[lane].isDirect {
             waits.upstreams.tryRefused(by: lane, now)
         }
     }
@@ -310,12 +333,12 @@ extension Node {
             reply, at: stage, provider: provider == .other ? nil : router.providers.name(provider),
             quoting: QuotedCommands(
                 addresses: addresses.compactMap { $0 },
-                names: [configuration.hostname] + configuration.upstreams.compactMap(\.helo)))
+                names: [configuration.hostname] + configuration.upstreams.flatMap(\.heloNames)))
     }
 }
 
 extension SMTP.RecipientResult {
-    fileprivate var isDelivered: Bool { if case .delivered = outcome { true } else { false } }
+    var isDelivered: Bool { if case .delivered = outcome { true } else { false } }
 
     /// Whether MAIL was rejected permanently.
     fileprivate var refusesSender: Bool {

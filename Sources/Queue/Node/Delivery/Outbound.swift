@@ -14,6 +14,9 @@ struct Outbound: ~Copyable, Sendable {
     /// Whether any upstream reports on the mail that it has accepted.
     var hasFeedback = false
 
+    /// Lets mail try its MX site at once, with a new lookup.
+    mutating func resetSites() { for lane in lanes.indices { lanes[lane].sites.reset() } }
+
     func connection(_ id: ConnectionID) -> LaneConnection? {
         connections.contains(id.key) ? connections[id.key] : nil
     }

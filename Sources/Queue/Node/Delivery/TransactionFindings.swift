@@ -32,6 +32,21 @@ struct TransactionFindings {
         failed = []
     }
 
+    mutating func add(
+        _ action: Node.DirectAction, for recipient: UInt32, at stage: Stage, _ lane: Int,
+        to settlement: inout Settlement
+    ) {
+        switch action {
+        case .tryAgain(let reply):
+            settlement.verdicts.append((recipient, .notSent(reply, "")))
+            settlement.continuing.append(recipient)
+        case .retryLater(let reply): settlement.verdicts.append((recipient, .deferred(reply)))
+        case .failOver(let reply):
+            let failure = Failure(upstream: lane, reply: reply, stage: stage, cause: .permission)
+            failed.append(FailedRecipient(recipient: recipient, failure: failure))
+        }
+    }
+
     mutating func add(_ judgement: FailoverPolicy.Judgement, _ reply: Reply, at stage: Stage) {
         if stage != .mail { evidence.isAnswered = true }
         if judgement.isRefusal { evidence.refusal = reply }

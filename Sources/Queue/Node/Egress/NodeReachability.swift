@@ -57,7 +57,7 @@ extension Node {
 
     /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
     func denialProblem(_ lane: Int, at now: Now) -> Problem? {
-        guard deniedSince(lane) != nil, outbound.lanes[lane].domains == nil, let path = egress.paths[lane],
+        guard deniedSince(lane) != nil, !outbound.lanes[lane].isDirect, let path = egress.paths[lane],
             path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
             cluster.otherNodes.contains(where: { canUse($0, lane, now) })
         else { return nil }
@@ -115,7 +115,7 @@ extension Node {
     mutating func noteParked(_ key: MessageKey, for recipient: Address) {
         guard
             outbound.lanes.indices.contains(where: {
-                egress.faulty.has(upstream: $0) && outbound.lanes[$0].domains != nil
+                egress.faulty.has(upstream: $0) && outbound.lanes[$0].isDirect
             })
         else { return }
         noteWaiting(
@@ -194,7 +194,7 @@ extension Node {
     private mutating func probe(
         _ lane: Int, for request: EgressReport.Request, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let isDirect = outbound.lanes[lane].domains != nil
+        let isDirect = outbound.lanes[lane].isDirect
         guard router.monitor.health[lane].isUsable, let path = egress.paths[lane], path.nextProbe <= now.instant,
             outbound.lanes[lane].open == outbound.lanes[lane].idle.count, !isDirect || !request.domain.isEmpty,
             router.monitor.health[lane].lastContact.map({ now.instant - $0 >= Node.probeInterval }) ?? true
@@ -203,6 +203,6 @@ extension Node {
         egress.paths[lane]?.probes += 1
         // The probe replaces an idle connection, so that repeated probes do not accumulate connections.
         if let idle = outbound.lanes[lane].idle.first { close(idle, now, &effects) }
-        open(lane, for: isDirect ? DirectDomain(request.domain) : nil, now, &effects)
+        if isDirect { probe(lane, at: request.domain, now, &effects) } else { open(lane, now, &effects) }
     }
 }

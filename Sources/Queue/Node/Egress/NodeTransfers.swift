@@ -106,7 +106,7 @@ extension Node {
 
     private func mayHaveTurn(at lane: Int, after last: Instant?, _ now: Now) -> Bool {
         guard let last, router.monitor.health[lane].condition == .up else { return true }
-        let isDirect = outbound.lanes[lane].domains != nil
+        let isDirect = outbound.lanes[lane].isDirect
         return now.instant - last >= (isDirect ? Node.directTurnInterval : Node.deniedTurnInterval)
     }
 

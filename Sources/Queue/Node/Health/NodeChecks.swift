@@ -26,7 +26,7 @@ extension Node {
     package mutating func dueChecks(every interval: Duration, at now: Now) -> [Upstream] {
         let turn = now.instant + Node.checkSpacing * (1 + peers.alive.count { $0 < configuration.replica })
         var due: [Upstream] = []
-        for lane in outbound.lanes.indices where outbound.lanes[lane].domains == nil {
+        for lane in outbound.lanes.indices where !outbound.lanes[lane].isDirect {
             var check = checks[lane] ?? UpstreamCheck(dueAt: turn)
             let hasNewSenders = checks.sendersToCheck(at: lane, now.instant).contains { check.senders[$0.key] == nil }
             let isDue = check.next(every: interval, hasNewSenders: hasNewSenders) <= now.instant && isIdle(lane, now)

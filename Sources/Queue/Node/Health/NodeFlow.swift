@@ -61,7 +61,7 @@ extension Node {
         if let lane, !isExcused {
             let hasQueued = recipient.tries <= 1 && !queue[key].isBacklog && facts.queued > facts.transaction
             isExcused =
-                hasQueued && isWorking(lane, at: now) || outbound.lanes[lane].domains != nil && facts.provider == .other
+                hasQueued && isWorking(lane, at: now) || outbound.lanes[lane].isDirect && facts.provider == .other
         }
         countFlow(of: key, now) { if isExcused { $0.inTime += 1 } else { $0.late += 1 } }
     }

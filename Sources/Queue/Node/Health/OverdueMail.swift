@@ -173,13 +173,13 @@ struct OverdueSurvey {
         let lane = lanes[index]
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
         var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - limit))
-        if case .paced = job.standing {
+        if node.outbound.lanes[index].waitsForLimit(job.standing) {
             let isThrottled = node.isThrottled(message.senderKey, at: index, now.instant)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled
         } else if job.hasToken || job.place != .ready(upstream: index) {
             // Behind a very low limit, the previous delivery is long ago.
-            isMoving = isMoving || !node.outbound.lanes[index].paced.isEmpty
+            isMoving = isMoving || node.outbound.lanes[index].isPaced
         }
         guard lane.isWorking, isMoving else { return lane.isDirect ? .unreachable(reason) : .overdue(reason) }
         if job.priority < 0 { return .expected }

@@ -124,7 +124,9 @@ extension Node {
                     as: UTF8.self)
                 // Classifying every reply would slow recovery, so only the status code is read.
                 if result.smtpReply.hasRecipientStatus { queue[key].recipients[position].delay = .recipient }
-                if result.status == .deferred, let lane = outbound.lanes.index(of: outcome.upstream) {
+                if result.status == .deferred || result.greylistedSource != nil,
+                    let lane = outbound.lanes.index(of: outcome.upstream)
+                {
                     let greylisting = result.greylistedSource.map {
                         Greylisting(lane: lane, source: outbound.lanes[lane].sourceIndex(of: $0))
                     }

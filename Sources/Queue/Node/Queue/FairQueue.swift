@@ -104,6 +104,16 @@ struct FairQueue<Element: Sendable>: Sendable {
         return Handle(slot: entry, number: entries[Int(entry)].number)
     }
 
+    /// The element that `popFirst` would return.
+    var first: Element? {
+        if groups[front].first != noSlot { return entries[Int(groups[front].first)].element }
+        if lone != noSlot { return entries[Int(lone)].element }
+        guard groups[root].first != noSlot else { return nil }
+        var group = root
+        repeat { group = Int(groups[group].first) } while groups[group].path.level != .destination
+        return entries[Int(groups[group].first)].element
+    }
+
     mutating func popFirst() -> Element? {
         if groups[front].first != noSlot { return removeEntry(groups[front].first) }
         if lone != noSlot { return removeEntry(lone) }

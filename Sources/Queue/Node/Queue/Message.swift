@@ -397,7 +397,7 @@ struct Job: Sendable {
     let route: Int
     /// The `QueueReview.generation` of upstreams, routes and rules in which the job was created.
     var generation: UInt32 = 0
-    let provider: ProviderID
+    var provider: ProviderID
     /// The upstreams that rejected the job in this try.
     var tried: Router.Mask = 0
     /// The upstreams that lack a capability which the message needs, such as SMTPUTF8.
@@ -438,6 +438,8 @@ struct Job: Sendable {
     var concurrencyRetries: UInt8 = 0
     /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
     @Rare var lack: Reply? = nil
+    /// With direct delivery, set once the domain's hosts are known.
+    @Rare var direct: DirectTry? = nil
 }
 
 struct Removal: Sendable {

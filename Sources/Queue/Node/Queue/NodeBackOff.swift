@@ -246,8 +246,8 @@ extension Node {
         }
     }
 
-    /// The result's reply if it is a deferral caused by the recipient's domain. Throttling counts only for domains
-    /// without a known provider, because providers have rate limits of their own.
+    /// The result's reply if it is a deferral caused by the recipient's domain. At a relay host, throttling counts only for
+    /// domains without a known provider, because providers have rate limits of their own.
     private func deferral(
         in result: SMTP.RecipientResult, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32,
         isDirect: Bool
@@ -257,8 +257,9 @@ extension Node {
         else { return nil }
         switch classify(reply, at: result.stage, provider, message, recipient).against {
         case .destination, .domain: return reply
+        case .pace where isDirect: return reply.hasRecipientStatus ? nil : reply
         case .pace: return provider == .other ? reply : nil
-        case .concurrency: return isDirect && provider == .other ? reply : nil
+        case .concurrency: return isDirect ? reply : nil
         case .nothing: return concernsDestination(reply, at: result.stage) ? reply : nil
         default: return nil
         }

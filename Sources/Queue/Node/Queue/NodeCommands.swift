@@ -73,6 +73,7 @@ extension Node {
         guard targets.contains(where: { queue[key].recipients.state($0) != .held }) else { return .nothingToDo }
         makeDue(targets, of: key, now)
         // Forcing sends a parked recipient as a probe of its destination.
+        outbound.resetSites()
         beginTry(key, forcing: targets, now, &effects)
         for lane in outbound.lanes.indices where waits.stalled.count(for: lane) > 0 {
             router.monitor.probeNow(lane, at: now.instant)

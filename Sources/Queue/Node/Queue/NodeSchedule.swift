@@ -177,6 +177,13 @@ extension Node {
         let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
         defer { mark.end() }
         if !waits.destinations.isEmpty, parkLimited(of: key, now) { return }
+        if router.monitor.direct != 0 {
+            if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
+                return continueDetour(of: key, lane, now, &effects)
+            }
+            queue.jobs[key].direct = nil
+            probeDirect(for: key, now, &effects)
+        }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
         let request = prepareRequest(for: key, withoutQuota: withoutQuota, isNullSender: isNullSender)
@@ -187,23 +194,34 @@ extension Node {
         }
         switch choice {
         case .upstream(let lane), .probe(let lane):
-            if outbound.lanes[lane].domains == nil {
-                enqueue(key, lane, now, &effects)
+            if !outbound.lanes[lane].isDirect {
+                enqueue(key, lane, now)
             } else {
-                for part in splitByDomain(key) { enqueue(part, lane, now, &effects) }
+                for part in splitByDomain(key) { enqueue(part, lane, now) }
             }
             pump(lane, now, &effects)
         case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice, now, &effects)
         }
     }
 
-    private mutating func enqueue(_ key: JobKey, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+    /// Keeps a job at the upstream where it has another host or source address to try.
+    private mutating func continueDetour(of key: JobKey, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+        guard queue.jobs[key].lacking.has(upstream: lane) else {
+            enqueue(key, lane, now)
+            return pump(lane, now, &effects)
+        }
+        // The first host could carry the message, so the next one's lack must not bounce it.
+        outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
+        queue.jobs[key].lacking = 0
+        divert(key, lane, during: nil, now, &effects)
+    }
+
+    private mutating func enqueue(_ key: JobKey, _ lane: Int, _ now: Now) {
         queue.jobs[key].place = .ready(upstream: lane)
         outbound.stalls.lastActivity = now.instant
         outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
         enterLane(key, lane)
         if queue.jobs[key].greylisting != nil { outbound.lanes[lane].lastGreylisted = key }
-        if queue.jobs[key].needsFreshConnection { closeIdle(lane, to: domain(of: key), now, &effects) }
     }
 
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
@@ -247,8 +265,11 @@ extension Node {
 
     /// Ends a job without counting its try, and makes it due after `time`, with jitter so that postponed mail does not
     /// return all at once. A message that is past its lifetime expires instead.
-    private mutating func postpone(
-        _ key: JobKey, until time: Instant, _ reply: Reply, as delay: Recipient.Delay = .unexpected, _ now: Now,
+    ///
+    /// - Parameter spread: The jitter for a job that waits for its MX site. Without it, the job waits for its upstreams.
+    mutating func postpone(
+        _ key: JobKey, until time: Instant, spread: Duration? = nil, _ reply: Reply,
+        as delay: Recipient.Delay = .unexpected, _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
         let message = queue.jobs[key].message
@@ -263,9 +284,9 @@ extension Node {
         let isNullSender = queue[message].reversePath == nil
         let ways = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
         // If the route has no upstream, wait for any.
-        awaitUpstreams(message, ways == 0 ? .max : ways, isAccess: false, now)
+        if spread == nil { awaitUpstreams(message, ways == 0 ? .max : ways, isAccess: false, now) }
         if egress.faulty != 0 { noteWaiting(message, onRoute: queue.jobs[key].route) }
-        let again = max(time, now.instant) + .seconds(1) + .minutes(1) * random.fraction()
+        let again = max(time, now.instant) + .seconds(1) + (spread ?? .minutes(1)) * random.fraction()
         for recipient in recipients {
             queue[message].recipients[Int(recipient)].tries -= 1
             queue[message].recipients[Int(recipient)].state = .waiting(until: again)
@@ -301,11 +322,8 @@ extension Node {
     mutating func withdraw(_ key: JobKey) -> Bool {
         switch queue.jobs[key].place {
         case .ready(let lane):
-            let standing = queue.jobs[key].standing
-            outbound.lanes[lane].remove(key, at: standing)
+            outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
             leaveLane(key, lane)
-            // The domain's other jobs may no longer be queued for opening a connection, so queue its first job for that again.
-            if case .domain(let line, _, _, _) = standing { renewTurn(at: line, lane) }
         case .unplaced: break
         case .running, .settling: return false
         }

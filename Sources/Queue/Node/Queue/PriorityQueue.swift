@@ -31,20 +31,23 @@ struct PriorityQueue<Element: Sendable>: Sendable {
         Handle(priority: priority, place: with(priority) { $0.prepend(element) })
     }
 
-    mutating func popFirst() -> Element? {
-        if others.isEmpty { return normal.popFirst() }
-        var priorities = others.map(\.priority)
-        if !normal.isEmpty { priorities.insert(0, at: priorities.firstIndex { $0 < 0 } ?? priorities.count) }
-        turn &+= 1
-        let isLowerPriorityTurn = turn % 10 == 0 && priorities.count > 1
-        let priority = isLowerPriorityTurn ? priorities[1 + Int(turn / 10 % UInt(priorities.count - 1))] : priorities[0]
-        return with(priority) { $0.popFirst() }
+    /// The element that `popFirst` would return.
+    var first: Element? {
+        let priority = others.isEmpty ? 0 : priority(at: turn &+ 1)
+        return priority == 0 ? normal.first : others.first { $0.priority == priority }?.queue.first
     }
 
-    /// Returns the first element of the highest priority with a new handle. The element stays first.
-    mutating func renewFirst() -> (Element, Handle)? {
-        let priority = highest
-        return with(priority) { $0.popFirst() }.map { ($0, prepend($0, priority: priority)) }
+    mutating func popFirst() -> Element? {
+        if others.isEmpty { return normal.popFirst() }
+        turn &+= 1
+        return with(priority(at: turn)) { $0.popFirst() }
+    }
+
+    private func priority(at turn: UInt) -> Int8 {
+        var priorities = others.map(\.priority)
+        if !normal.isEmpty { priorities.insert(0, at: priorities.firstIndex { $0 < 0 } ?? priorities.count) }
+        let isLowerPriorityTurn = turn % 10 == 0 && priorities.count > 1
+        return isLowerPriorityTurn ? priorities[1 + Int(turn / 10 % UInt(priorities.count - 1))] : priorities[0]
     }
 
     @discardableResult

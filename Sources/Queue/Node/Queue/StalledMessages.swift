@@ -68,11 +68,6 @@ extension Node {
         let message = queue.jobs[key].message
         let isNullSender = queue[message].reversePath == nil
         let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].lacking
-        for lane in outbound.lanes.indices
-        where upstreams & 1 << Router.Mask(lane) != 0 && outbound.lanes[lane].domains != nil {
-            let domain = domain(of: key)
-            outbound.lanes[lane].domains?.want(domain)
-        }
         for recipient in queue.jobs[key].recipients {
             queue[message].recipients[Int(recipient)].state = .stalled
         }

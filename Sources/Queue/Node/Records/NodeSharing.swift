@@ -34,7 +34,7 @@ extension Node {
         let peers = cluster.otherNodes.filter { live.contains($0) }
         let names = (peers + [configuration.replica]).map(\.node).sorted()
         divideLimits(among: names, now)
-        let isIdle = isAlone && outbound.lanes.indices.allSatisfy { outbound.lanes[$0].paced.isEmpty }
+        let isIdle = isAlone && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].isPaced }
         let interval = isIdle ? Node.longestInterval : min(cluster.settings.pulseInterval, Node.longestInterval)
         shared.routing.next = now.instant + interval
         router.monitor.nodes(alive: names)

@@ -8,6 +8,8 @@ package struct RouteExplanation: Sendable {
     package struct Upstream: Sendable {
         package var name: String
         package var why: Explanation
+        /// Nil for a relay host.
+        package var siteLimits: SiteLimits?
     }
 
     package enum Matched: Hashable, Sendable {
@@ -56,22 +58,28 @@ package struct UpstreamTrust: Sendable {
 }
 
 extension Node {
-    package mutating func explain(_ subject: RouteSubject, at now: Now) -> RouteExplanation {
+    /// - Parameter mxHost: The first MX host of the recipient's domain, if the caller knows it.
+    package mutating func explain(_ subject: RouteSubject, mxHost: String? = nil, at now: Now) -> RouteExplanation {
         let recipient = Recipient(subject.recipient, until: now.instant)
         let redirection = redirection(of: recipient, now)
         let route = redirection ?? router.route(for: subject)
         // Use a copy, because a lookup caches its result and a query must not change the node.
         var providers = router.providers
+        if let mxHost { providers.learn(domain: subject.recipient.domainKey, mxHost: mxHost) }
         let provider = providers.provider(of: subject.recipient.domainKey)
         let mail = MailKey(
             sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0, domain: subject.recipient.destinationKey,
             provider: provider)
         let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
         let next = router.next(request, idle: idleMask, random: random, at: now.instant)
+        let upstreams = router.explain(request, at: now.instant).map { why in
+            let upstream = router.upstreams[why.upstream]
+            let limits = upstream.kind == .mx ? SiteLimits(of: upstream, at: providers.name(provider)) : nil
+            return RouteExplanation.Upstream(name: upstream.name, why: why, siteLimits: limits)
+        }
         return RouteExplanation(
             matched: redirection == nil ? matched(route) : .redirected, provider: providers.name(provider),
-            upstreams: router.explain(request, at: now.instant)
-                .map { RouteExplanation.Upstream(name: router.upstreams[$0.upstream].name, why: $0) },
+            upstreams: upstreams,
             next: next.map { router.upstreams[$0].name }, opening: router.opening(route: route, after: now.wall),
             now: now.instant)
     }
@@ -128,6 +136,7 @@ extension Node {
         }
         for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
             router.monitor.reset(index, provider: id, at: now.instant)
+            outbound.lanes[index].sites.reset()
             waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
             resetConfirmations(of: index, now, &effects)

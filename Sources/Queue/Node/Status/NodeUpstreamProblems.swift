@@ -5,14 +5,16 @@ internal import SMTP
 extension Node {
     func upstreamProblems(_ lane: Int, hasHeldMail: Bool, at now: Now) -> [Problem] {
         guard !router.monitor.health[lane].isOff else { return [] }
-        return [
+        let problems: [Problem?] = [
             circuitProblem(lane, at: now) ?? refusalProblem(lane, at: now) ?? denialProblem(lane, at: now)
                 ?? failureProblem(lane, at: now) ?? checkProblem(lane, at: now),
             saturationProblem(lane, at: now),
             stormProblem(lane, hasHeldMail: hasHeldMail, at: now),
             budgetProblem(lane) ?? quotaProblem(lane, at: now),
             certificateProblem(lane, at: now),
-        ].compactMap { $0 } + rejectionProblems(lane, at: now) + senderCheckProblems(lane)
+        ]
+        return problems.compactMap { $0 } + rejectionProblems(lane, at: now) + senderCheckProblems(lane)
+            + router.monitor.sources[lane].problems(of: outbound.lanes[lane].upstream, at: now.instant)
     }
 
     private func certificateProblem(_ lane: Int, at now: Now) -> Problem? {
@@ -109,7 +111,7 @@ extension Node {
         let against = router.classifier.classify(
             code: nil, enhanced: "", text: trust.lastReply, provider: nil, stage: nil
         ).against
-        return outbound.lanes[lane].domains != nil || against == .upstream || trust.lastReply.contains(bytes: " IP")
+        return outbound.lanes[lane].isDirect || against == .upstream || trust.lastReply.contains(bytes: " IP")
             || trust.refusedInBlockByFeedback > 0 && !against.deniesAccess
     }
 

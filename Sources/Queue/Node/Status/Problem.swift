@@ -63,6 +63,7 @@ package struct Problem: Hashable, Sendable {
         case upstreamRefusing = "upstream-refusing"
         case upstreamFailing = "upstream-failing"
         case upstreamBlocked = "upstream-blocked"
+        case sourceBlocked = "source-blocked"
         case upstreamSilent = "upstream-silent"
         case upstreamSaturated = "upstream-saturated"
         case bounceStorm = "bounce-storm"

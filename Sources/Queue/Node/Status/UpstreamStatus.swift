@@ -94,6 +94,8 @@ package struct UpstreamStatus: Codable, Hashable, Sendable {
     package var testedSeconds: Double?
     /// What has not been tried since the start or the last change. Nodes of 0.3.0 omit it.
     package var untested: [String]?
+    /// With direct delivery, the configured source addresses; nil if there are none.
+    package var sources: [SourceStatus]?
 
     /// The state in words for people. Scripts rely on `up` for an upstream that nothing has tried.
     package var stateWord: String {
@@ -158,6 +160,11 @@ extension Node {
         status.confirmationSeconds = confirmations.usual?.inSeconds
         if confirmations.isWhollySilent {
             status.silentSeconds = confirmations.silence.map { (now.wall - $0.start).inSeconds }
+        }
+        if outbound.lanes[lane].isDirect, !outbound.lanes[lane].upstream.sourceAddresses.isEmpty {
+            status.sources = router.monitor.sources[lane].statuses(
+                of: outbound.lanes[lane].upstream, node: configuration.replica.node, hostname: configuration.hostname,
+                at: now.instant)
         }
         status.limits = router.limits.used(upstream: lane, at: now.instant)
         if outbound.lanes[lane].upstream.price != nil {
@@ -249,6 +256,7 @@ extension UpstreamStatus {
         all.nextProbeSeconds = upstreams.compactMap(\.nextProbeSeconds).min()
         all.testedSeconds = upstreams.compactMap(\.testedSeconds).min()
         all.untested = all.untested?.filter { part in upstreams.allSatisfy { $0.untested?.contains(part) == true } }
+        all.sources = upstreams.compactMap(\.sources).reduce(nil) { ($0 ?? []) + $1 }
         all.state = state(of: upstreams, downAt: all.downAt)
         return all
     }

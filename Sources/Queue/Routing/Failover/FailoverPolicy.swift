@@ -6,6 +6,8 @@ package enum FailoverPolicy {
     /// The circumstances of one recipient's rejection.
     package struct Context: Sendable {
         package var isDirect = false
+        /// For direct delivery, whether the route has another usable upstream.
+        package var hasOtherUpstream = false
         package var hasKnownProvider = false
         package var isAuthoritative = false
         /// Whether the upstream still accepts other mail to this provider (`RejectionWatch`).
@@ -75,14 +77,17 @@ package enum FailoverPolicy {
             result.beginsGrace = isFinal
             let isBelieved = context.graceUsed >= accessGrace && context.hasDeliveredInGrace
             result.action = .failOver(.permission, isPermanent: isFinal && isBelieved && meaning.against != .account)
-        case .concurrency where !isDirect: result.action = .failOver(.permission, isPermanent: false)
+        case _ where isDirect && meaning.against.isThrottling:
+            // Only the site or the domain is slowed down.
+            result.action = context.hasOtherUpstream ? .failOver(.permission, isPermanent: false) : .retryLater
+        case .concurrency: result.action = .failOver(.permission, isPermanent: false)
         case _ where meaning.against.isThrottling && !context.hasKnownProvider && stage != .mail:
             // One small domain's limit must not slow the mail to all domains without a known provider (NodeBackOff.swift).
-            result.action = isDirect ? .retryLater : .failOver(.permission, isPermanent: false)
-        case .pace, .concurrency:
+            result.action = .failOver(.permission, isPermanent: false)
+        case .pace:
             result.lowersReputation = true
             result.throttles = true
-            result.deniesNode = meaning.against == .pace && reply.namesIPAddress
+            result.deniesNode = reply.namesIPAddress
             result.action = .failOver(.permission, isPermanent: false)
         case _ where context.isAuthoritative && reply.isPermanent && !concernsRecipient:
             result.isRefusal = meaning.against != .message
@@ -90,7 +95,8 @@ package enum FailoverPolicy {
                 meaning.namesSpam ? .spam : meaning.replyClass == .badRecipient && stage == .rcpt ? nil : .policy
             result.action = isFinal ? .bounceUnlessStorm : .retryLater
         case .upstream:
-            result.lowersReputation = true
+            // A provider's customers can have blocks of their own.
+            result.lowersReputation = !isDirect || meaning.blocksAddress(reply, at: stage)
             result.beginsGrace = isFinal && context.hasPeers
             result.deniesNode = !isFinal || context.hasPeers && context.graceUsed < blockGrace
             result.action = .failOver(.block, isPermanent: !result.deniesNode)
@@ -99,7 +105,9 @@ package enum FailoverPolicy {
             result.action = .failOver(.sender, isPermanent: isFinal)
         case _ where concernsRecipient, _ where isDirect && meaning.replyClass == .sizeOrLimits:
             result.action = isFinal ? bounce(for: meaning.replyClass) : .retryLater
-        case _ where reply.isTransient && stage != .mail && (isDirect || meaning.isCertainGreylisting):
+        case _
+        where reply.isTransient && stage != .mail
+            && (isDirect && !context.hasOtherUpstream || meaning.isCertainGreylisting):
             result.action = .retryLater
         case _ where reply.isPermanent && meaning.namesSpam:
             result.isRefusal = !context.deliversOtherMail

@@ -22,6 +22,21 @@ extension Classification {
                 "relay", "rcpthosts", "authenticat", "login", "logged", "credential", "account", "suspended")
     }
 
+    /// Whether an MX host refuses the client's IP address, so that it may accept the same mail from another.
+    package func blocksAddress(_ reply: Reply, at stage: Stage) -> Bool {
+        guard !against.isThrottling, replyClass != .greylisted else { return false }
+        // Before MAIL, the host knows nothing else. 521 means that it accepts no mail at all (RFC 7504 §3).
+        if stage.isBeforeMail { return against == .upstream || reply.isPermanent && reply.code != 521 }
+        guard against == .upstream || reply.deniesClientHost else { return false }
+        let hasOtherCause = reply.mentions(
+            "sending domain", "domain reputation", "sender address", "dbl", "uribl", "surbl", "rate limit", "volume")
+        return !hasOtherCause
+            && (reply.containsIPAddress
+                || reply.mentions(
+                    " ip", "ip address", "client host", "rbl", "dnsbl", "spamhaus", "ptr", "reverse", "rdns",
+                    "sending mta", "your mail server", "your server"))
+    }
+
     var isCertainGreylisting: Bool { replyClass == .greylisted && isCertain }
 
     func blamesDestination(_ reply: Reply, at stage: Stage) -> Bool {
@@ -50,7 +65,13 @@ extension Reply {
         return words.contains { folded.contains(Array($0.utf8)) }
     }
 
-    var containsIPAddress: Bool {
+    package var limitsSession: Bool {
+        mentions("messages", "mails")
+            && mentions(
+                "this session", "one session", "per session", "this connection", "one connection", "per connection")
+    }
+
+    package var containsIPAddress: Bool {
         text.split(whereSeparator: " []()".utf8.contains).contains {
             IPAddress(withoutInterface: String(decoding: $0, as: UTF8.self)) != nil
         }

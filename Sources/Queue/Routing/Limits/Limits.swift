@@ -270,7 +270,9 @@ package struct Limits: Sendable {
         }
         // Cap the wait, because the coordinator may soon enlarge this node's share in response to its demand.
         if limiters[index].kind == .rate, limiters[index].share < limiters[index].total {
-            wait = min(wait, now + .minutes(1))
+            let part = min(1, Double(limiters[index].share) / Double(limiters[index].equalShare(known: known)))
+            let expected = max(min(wait - now, .days(1)) * part, Limits.retryInterval)
+            wait = min(wait, now + min(expected, .minutes(1)))
         }
         until = max(until ?? wait, wait)
     }
@@ -281,6 +283,19 @@ package struct Limits: Sendable {
         let pair = pair(upstream, provider, at: now)
         for index in scopes[scope].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
         for index in pairs[pair].limiterIndices { limiters[index].giveBack(limiters[index].amount(recipients)) }
+        scopes[scope].usage.remove(recipients)
+        pairs[pair].usage.remove(recipients)
+    }
+
+    /// Returns the reservation for recipients that were taken out of a transaction.
+    package mutating func reduce(upstream: Int, provider: ProviderID, recipients: Int, at now: Instant) {
+        guard recipients > 0 else { return }
+        let scope = scopeOf[upstream]
+        let pair = pair(upstream, provider, at: now)
+        for index in scopes[scope].limiterIndices + pairs[pair].limiterIndices
+        where limiters[index].counted != .messages {
+            limiters[index].giveBack(recipients)
+        }
         scopes[scope].usage.remove(recipients)
         pairs[pair].usage.remove(recipients)
     }

@@ -25,6 +25,8 @@ extension UpstreamMonitor {
                 lowerReputation(of: upstream, for: mail, failure.reply.description, isReported: false, at: now)
             }
         }
+        // Such failures of an MX site pause only that site or source address.
+        if direct.has(upstream: upstream), !failure.reply.isPermanent || failure.cause == .permission { return nil }
         if failure.cause != .overdue { results[upstream].failed(failure.reply, at: now) }
         return countOutlier(failure, for: mail, names, alternatives: alternatives, at: now)
     }

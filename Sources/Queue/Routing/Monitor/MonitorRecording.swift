@@ -29,6 +29,9 @@ extension UpstreamMonitor {
         case .objection(let objection, let reply, let sender, let name):
             rejectedSenders[upstream].add(objection, to: sender, named: name, reply, at: now)
             results[upstream].run.lastReply = reply
+        case .source(let address, let receiver, let result):
+            sources[upstream].record(result, of: address, at: receiver, now)
+        case .diverted(let receiver): sources[upstream].diverted(from: receiver)
         case .reportedFailure(let reply, let cause, let provider):
             // `upstream-blocked` reports the rest.
             if cause == .sender || provider == .other || authoritative.has(upstream: upstream) {

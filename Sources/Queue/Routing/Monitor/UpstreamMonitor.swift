@@ -15,6 +15,7 @@ package struct UpstreamMonitor: Sendable {
     package internal(set) var confirmations: [ConfirmationWatch] = []
     package internal(set) var moves: [MovedMail] = []
     package internal(set) var rejectedSenders: [RejectedSenders] = []
+    package internal(set) var sources: [SourceWatch] = []
     /// By upstream and provider number, up to the highest provider in use.
     var rejections: [[RejectionWatch]] = []
     package internal(set) var reputation: Reputation
@@ -22,7 +23,7 @@ package struct UpstreamMonitor: Sendable {
     /// The recipients whose failure was recently reported, by upstream.
     var reportedRecipients = RecentRefusals()
     /// The upstreams that deliver to MX hosts.
-    private(set) var direct: Router.Mask = 0
+    package private(set) var direct: Router.Mask = 0
     package private(set) var authoritative: Router.Mask = 0
     /// The upstreams that report on mail after accepting it.
     private(set) var reporting: Router.Mask = 0
@@ -49,6 +50,7 @@ package struct UpstreamMonitor: Sendable {
             confirmations.append(ConfirmationWatch())
             moves.append(MovedMail())
             rejectedSenders.append(RejectedSenders())
+            sources.append(SourceWatch())
             rejections.append([])
             reputation.add(upstreams: [upstream.name])
         }
@@ -90,6 +92,7 @@ package struct UpstreamMonitor: Sendable {
         results[upstream].forget()
         outliers[upstream].reset()
         rejectedSenders[upstream] = RejectedSenders()
+        sources[upstream].reset()
         moves[upstream].last = nil
         health[upstream].isRefusing = false
     }

@@ -29,6 +29,11 @@ package enum UpstreamObservation {
     case delayed(Reply)
     case objection(RejectedSenders.Objection, Reply, sender: UInt64, name: String)
 
+    // Direct delivery.
+    case source(String, SourceWatch.Receiver, SourceWatch.Result)
+    /// Mail has failed over because it got no session.
+    case diverted(SourceWatch.Receiver)
+
     // Reports after the 250.
     case confirmed(MailKey)
     /// The mailbox provider blocks or throttles the upstream. `recipient` is a hash of the address.

@@ -8,7 +8,7 @@ internal import Primitives
 /// the clock of the node that received the request.
 extension AdminAPI {
     func examination(_ request: HTTPRequest) async -> ExaminationAnswer {
-        let own = await features.node.examine() + features.examination.domainLines()
+        let own = await features.node.examine() + features.examination.dnsLines()
         guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
         let members = await services.otherNodes()
         let question = HTTPRequest(method: "GET", path: "/api/v1/examination")

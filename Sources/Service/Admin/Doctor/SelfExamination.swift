@@ -15,6 +15,7 @@ final class SelfExamination: Sendable {
         var isRunning = false
         var machine: [ExaminationAnswer.Line] = []
         var domains: [String: (line: ExaminationAnswer.Line, at: Instant)] = [:]
+        var sources: [String: (lines: [ExaminationAnswer.Line], at: Instant)] = [:]
         /// When the last finished round began.
         var lastRound: Instant?
     }
@@ -33,7 +34,10 @@ final class SelfExamination: Sendable {
             return []
         }
         let (machine, domains) = state.withLock { ($0.machine, $0.domains.filter { $0.value.line.result == .fail }) }
-        return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, upstreams) }
+        let sources = state.withLock { $0.sources }.sorted { $0.key < $1.key }.compactMap { address, found in
+            found.lines.last { $0.result == .fail }.map { problem($0, subject: address, you: "baton doctor") }
+        }
+        return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, upstreams) } + sources
             + domains.sorted { $0.key < $1.key }.prefix(Self.domainsPerRound).map {
                 problem($1.line, subject: $0, you: "baton domain check \($0)")
             }
@@ -54,6 +58,7 @@ final class SelfExamination: Sendable {
         let effect =
             switch line.check {
             case "domain": "receivers may reject this domain's mail, or treat it as spam"
+            case "source": "direct mail from this address may be refused, or treated as spam"
             case "sendmail": "mail from local programs, such as cron, is not sent"
             case "peer": "cluster.peers names a node that is not in the cluster"
             default: "mail that has no other upstream waits"
@@ -63,15 +68,17 @@ final class SelfExamination: Sendable {
             baton: "keeps checking", you: "for the details: \(command)")
     }
 
-    /// Begins a round, and returns its findings on domains. If the DNS is slow, they are those of an earlier round.
-    func domainLines() async -> [ExaminationAnswer.Line] {
+    /// Begins a round, and returns its findings on domains and source addresses. If the DNS is slow, they are those of an earlier round.
+    func dnsLines() async -> [ExaminationAnswer.Line] {
         let began = Clock.instant()
         sleeper.wake()
         while state.withLock({ $0.isRunning && $0.lastRound ?? began <= began }), Clock.instant() - began < .seconds(3)
         {
             do { try await Task.sleep(for: .milliseconds(20)) } catch { return [] }
         }
-        return state.withLock { $0.domains }.sorted { $0.key < $1.key }.map(\.value.line)
+        let (domains, sources) = state.withLock { ($0.domains, $0.sources) }
+        return domains.sorted { $0.key < $1.key }.map(\.value.line)
+            + sources.sorted { $0.key < $1.key }.flatMap(\.value.lines)
     }
 
     /// Returns when its task is cancelled.
@@ -105,6 +112,18 @@ final class SelfExamination: Sendable {
             let line = await examination.line(of: relay)
             state.withLock { $0.domains[examination.domain] = (line, began) }
         }
+        await examine(sourcesOlderThan: age, at: began)
         state.withLock { $0.lastRound = began }
+    }
+
+    private func examine(sourcesOlderThan age: Duration, at now: Instant) async {
+        let sources = SourceExamination.all(of: services.relay.presentConfiguration)
+        let names = sources.map(\.address.description)
+        state.withLock { $0.sources = $0.sources.filter { names.contains($0.key) } }
+        for (name, source) in zip(names, sources) where !Task.isCancelled {
+            if let last = state.withLock({ $0.sources[name]?.at }), now - last < age { continue }
+            let lines = await source.lines(of: services.relay)
+            state.withLock { $0.sources[name] = (lines, now) }
+        }
     }
 }

@@ -114,16 +114,28 @@ final class Deliveries {
         for (name, route) in routes where upstreams.contains(route.upstream) { route.tls = tls[name] ?? route.tls }
     }
 
-    func connect(_ id: ConnectionID, _ name: String, for domain: DirectDomain?, from source: String?) {
+    func findHosts(of domain: String, by name: String) {
+        host.loop.spawnLocal { [self] in
+            var result = Result<MailHosts, DomainFailure>.failure(
+                DomainFailure(Reply(451, 4, 4, 4, "no upstream is named \(name)")))
+            if let exchangers, let upstream = routes[name]?.upstream {
+                result = await exchangers.hosts(of: domain, upstream)
+            }
+            host.feed(.hostsFound(upstream: name, domain: domain, result))
+        }
+    }
+
+    func connect(_ id: ConnectionID, _ name: String, to target: DirectTarget?, from source: String?) {
         guard let route = routes[name] else {
             host.feed(.connectionFailed(id, .init(stage: .connect, text: "no upstream is named \(name)")))
             return
         }
-        let connection = UpstreamConnection(id, route, self, helo: route.upstream.helo ?? hostname, for: domain)
+        let connection = UpstreamConnection(id, route, self, hostname: hostname, to: target)
         connection.requestedSource = source
         connections[id] = connection
-        host.loop.spawnLocal {
+        connection.task = host.loop.spawnLocal {
             await connection.run()
+            connection.task = nil
             self.connections[id] = nil
         }
     }
@@ -134,8 +146,7 @@ final class Deliveries {
         guard let route = routes[name] else {
             return .failure(.init(stage: .connect, text: "no upstream is named \(name)"))
         }
-        let helo = route.upstream.helo ?? hostname
-        let connection = UpstreamConnection(ConnectionID(0), route, self, helo: helo, for: nil)
+        let connection = UpstreamConnection(ConnectionID(0), route, self, hostname: hostname, to: nil)
         return await connection.check(senders, patience: patience)
     }
 
@@ -145,9 +156,9 @@ final class Deliveries {
         connection.begin(sender.map { transaction.sent(by: $0) } ?? transaction)
     }
 
-    /// Describes the hosts to which an upstream of type `mx` would send a domain's mail; empty for other upstreams.
-    func mailHosts(of domain: String, by name: String) async -> [String] {
-        guard let exchangers, let upstream = routes[name]?.upstream, upstream.kind == .mx else { return [] }
+    /// Describes the hosts to which an upstream of type `mx` would send a domain's mail; nil for other upstreams.
+    func mailHosts(of domain: String, by name: String) async -> (first: String?, lines: [String])? {
+        guard let exchangers, let upstream = routes[name]?.upstream, upstream.kind == .mx else { return nil }
         return await exchangers.describe(domain, upstream)
     }
 

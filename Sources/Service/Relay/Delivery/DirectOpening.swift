@@ -1,4 +1,5 @@
 internal import EventLoop
+internal import Glibc
 internal import Node
 internal import Primitives
 internal import Routing
@@ -12,23 +13,30 @@ struct DirectFailure {
     private(set) var isLocal = false
     private var domain: DomainFailure?
     private var anyHostResponded = false
+    private var anyHostFailedTLS = false
+    /// With several source addresses, one that this machine lacks must not stop the others.
+    var hasOtherSources = false
 
     /// The failure to attribute to the domain; nil if there is none, or the cause was local.
     var found: DomainFailure? {
         guard !isLocal, var domain else { return nil }
         domain.isSilent = !anyHostResponded
+        domain.isAboutTLS = anyHostFailedTLS
         return domain
     }
 
     /// A permanent failure never replaces a transient one: the mail waits as long as one host may recover.
     mutating func add(_ failure: DomainFailure) {
         if !failure.isSilent { anyHostResponded = true }
+        if failure.isAboutTLS { anyHostFailedTLS = true }
+        // What a host has said is more useful than that a later one is dead.
+        if domain?.refusal != nil, failure.refusal == nil { return }
         if let domain, domain.reply.isTransient, failure.reply.isPermanent { return }
         domain = failure
     }
 
     mutating func add(_ failure: UpstreamFailure, at target: UpstreamAddresses.Target, from source: String?) {
-        if case .system? = connecting { isLocal = true }
+        if case .system(let error)? = connecting, !hasOtherSources || error.number != EADDRNOTAVAIL { isLocal = true }
         if failure.stage == .connect, let reply = failure.reply {
             // No server has replied yet at this stage: Baton generated this reply, because the connection leads back to itself.
             return add(DomainFailure(reply, remote: target.remote))
@@ -48,21 +56,29 @@ struct DirectFailure {
 
 extension UpstreamConnection {
     /// Tries a domain's MX hosts by preference (RFC 5321 §5.1). Addresses that were recently unreachable come last.
-    func open(for domain: DirectDomain, _ exchangers: MailExchangers) async {
-        let hosts: [MailHost]
-        switch await exchangers.hosts(of: domain.name) {
-        case .success(let found): hosts = found
+    func open(for direct: DirectTarget, _ exchangers: MailExchangers) async {
+        let domain = direct.domain
+        let found =
+            if let hosts = direct.hosts { Result<_, DomainFailure>.success(hosts) } else {
+                await exchangers.hosts(of: domain, route.upstream)
+            }
+        let hosts: MailHosts
+        switch found {
+        case .success(let known): hosts = known
         case .failure(let failure): return directFailure.add(failure)
         }
-        let policy = domain.isTLSOptional ? nil : await exchangers.policy(of: domain.name, route.upstream)
+        directFailure.hasOtherSources = route.upstream.sourceAddresses.count > 1
         var later: [UpstreamAddresses.Target] = []
         var left = MailExchangers.maximumAddresses
-        for host in hosts where left > 0 {
-            switch await exchangers.targets(at: host, of: domain, policy, route.upstream) {
+        let names = hosts.inOrderOfTrial()
+        for host in names where left > 0 && !isQuitting {
+            switch await exchangers.targets(at: host, among: hosts, of: domain, route.upstream) {
             case .failure(let failure): directFailure.add(failure)
             case .success(let targets):
-                for target in route.addresses.ordered(targets, for: requestedSource)
-                where left > 0 && route.addresses.mayConnect(to: target.address) {
+                // One host with many dead addresses must leave attempts for the others.
+                let reserved = host == names.last ? 0 : left / 2
+                for target in route.addresses.ordered(targets, for: direct.sources.first)
+                where left > reserved && route.addresses.mayConnect(to: target.address, from: direct.sources) {
                     if exchangers.isSilent(target.address) {
                         later.append(target)
                         continue
@@ -76,7 +92,7 @@ extension UpstreamConnection {
             if await tryAddress(target, exchangers) { return }
         }
         if directFailure.found == nil, !directFailure.isLocal {
-            let reason = "No address of \(domain) can be reached from the configured source addresses"
+            let reason = "No MX host can be reached from the configured source addresses"
             directFailure.add(DomainFailure(Reply(451, 4, 4, 1, reason)))
         }
     }
@@ -86,11 +102,17 @@ extension UpstreamConnection {
         if isQuitting { return true }
         directFailure.connecting = nil
         let mode = target.tls?.mode ?? route.upstream.tls
+        let began = Clock.instant()
         var opening = await open(target, tls: mode)
         // Opportunistic TLS falls back to plaintext (RFC 7435).
         if opening == .tlsFailed, mode == .opportunistic, !isQuitting { opening = await open(target, tls: .off) }
         switch directFailure.connecting {
+        case .cancelled?: break
         case .timedOut?, .unreachable?: exchangers.markSilent(target.address)
+        case nil
+        where opening == .failed && failure?.stage == .greeting
+            && Clock.instant() - began >= route.upstream.timeouts.greeting:
+            exchangers.markSilent(target.address)
         default: exchangers.markResponsive(target.address)
         }
         if opening == .ready || isQuitting { return true }

@@ -97,26 +97,38 @@ final class MailExchangers {
 
     // MARK: Hosts
 
-    func hosts(of domain: String) async -> Result<[MailHost], DomainFailure> {
+    func hosts(of domain: String, _ upstream: Upstream) async -> Result<MailHosts, DomainFailure> {
+        switch await records(of: domain) {
+        case .failure(let failure): return .failure(failure)
+        case .success(let (sorted, answer)):
+            var hosts = MailHosts(sorted: sorted, answer)
+            if let policy = await policy(of: domain, upstream), policy.mode == .enforce {
+                hosts.permitted = hosts.tiers.joined().filter(policy.names)
+            }
+            return .success(hosts)
+        }
+    }
+
+    private func records(of domain: String) async -> Result<([MailHost], DNSAnswer), DomainFailure> {
         if domain.hasPrefix("["), domain.hasSuffix("]") {
             let text = domain.dropFirst().dropLast()
             guard let address = IPAddress(String(text.hasPrefix("ipv6:") ? text.dropFirst(5) : text)) else {
                 return .failure(DomainFailure(Reply(550, 5, 1, 2, "The domain \(domain) is not a valid IP address")))
             }
-            return .success([MailHost(name: domain, literal: address)])
+            return .success(([MailHost(name: address.description)], DNSAnswer(.noData)))
         }
         guard let name = asciiDomain(domain) else {
             return .failure(DomainFailure(Reply(550, 5, 1, 2, "\(domain) is not a valid domain name")))
         }
         do throws(DNSError) {
-            var random = SystemRandomNumberGenerator()
-            return MailHost.hosts(of: name, try await lookUp(name, .mx), own: settings.own, random: &random)
+            let answer = try await lookUp(name, .mx)
+            return MailHost.hosts(of: name, answer, own: settings.own).map { ($0, answer) }
         } catch {
             return .failure(DomainFailure(error))
         }
     }
 
-    func policy(of domain: String, _ upstream: Upstream) async -> STSPolicy? {
+    private func policy(of domain: String, _ upstream: Upstream) async -> STSPolicy? {
         guard upstream.tls != .off, let name = asciiDomain(domain) else { return nil }
         return await policies.policy(of: name, caFile: upstream.caFile) { [self] (name, type) async throws(DNSError) in
             try await lookUp(name, type)
@@ -127,16 +139,17 @@ final class MailExchangers {
 
     /// Resolves one MX host's addresses and determines its TLS requirements.
     func targets(
-        at host: MailHost, of direct: DirectDomain, _ policy: STSPolicy?, _ upstream: Upstream
+        at host: String, among hosts: MailHosts, of domain: String, _ upstream: Upstream
     ) async -> Result<[UpstreamAddresses.Target], DomainFailure> {
-        let domain = direct.name
-        var addresses: [IPAddress] = host.literal.map { [$0] } ?? []
-        var isSecure = host.isSecure
+        // RFC 5321 §5.1 forbids an MX that is an IP address, but Postfix and others deliver to it.
+        let literal = IPAddress(withoutInterface: host)
+        var addresses: [IPAddress] = literal.map { [$0] } ?? []
+        var isSecure = hosts.isSigned && literal == nil
         var canonical: String?
         var failure: DNSError?
-        for type in [DNSRecordType.a, .aaaa] where host.literal == nil {
+        for type in [DNSRecordType.a, .aaaa] where literal == nil {
             do throws(DNSError) {
-                let answer = try await lookUp(host.name, type)
+                let answer = try await lookUp(host, type)
                 addresses += answer.addresses.shuffled()
                 isSecure = isSecure && answer.isSecure
                 canonical = answer.canonicalName ?? canonical
@@ -147,19 +160,19 @@ final class MailExchangers {
         if addresses.isEmpty {
             if let failure { return .failure(DomainFailure(failure)) }
             let text =
-                host.name == domain ? "has no MX or address record" : "has no MX host with an address: \(host.name)"
+                hosts.isImplicit ? "has no MX or address record" : "has an MX host without an address: \(host)"
             return .failure(
                 DomainFailure(
-                    Reply(550, 5, host.name == domain ? 1 : 4, host.name == domain ? 2 : 4, "\(domain) \(text)")))
+                    Reply(550, 5, hosts.isImplicit ? 1 : 4, hosts.isImplicit ? 2 : 4, "\(domain) \(text)")))
         }
         // A local address means a mail loop. Ports other than 25 are exempt, because only tests use them.
         if upstream.port == 25, let own = addresses.first(where: \.isLocal) {
             var loop = MailHost.loop(domain)
-            loop.remote = "\(host.name)[\(own)]:25"
+            loop.remote = "\(host)[\(own)]:25"
             return .failure(loop)
         }
         let tls: TLSPolicy
-        switch await self.tlsPolicy(of: host, canonical, isSecure: isSecure, direct, policy, upstream) {
+        switch await self.tlsPolicy(of: host, canonical, isSecure: isSecure, among: hosts, of: domain, upstream) {
         case .success(let found): tls = found
         case .failure(let failure): return .failure(failure)
         }
@@ -167,41 +180,43 @@ final class MailExchangers {
             addresses.map {
                 let address = SocketAddress.ip($0, port: upstream.port)
                 return UpstreamAddresses.Target(
-                    address: address, host: host.name, remote: "\(host.name)[\($0)]:\(upstream.port)", tls: tls)
+                    address: address, host: host, remote: "\(host)[\($0)]:\(upstream.port)", tls: tls)
             })
     }
 
     private func tlsPolicy(
-        of host: MailHost, _ canonical: String?, isSecure: Bool, _ domain: DirectDomain, _ policy: STSPolicy?,
+        of host: String, _ canonical: String?, isSecure: Bool, among hosts: MailHosts, of domain: String,
         _ upstream: Upstream
     ) async -> Result<TLSPolicy, DomainFailure> {
-        guard upstream.tls != .off, host.literal == nil else { return .success(TLSPolicy(mode: upstream.tls)) }
-        if isSecure, !domain.isTLSOptional {
+        guard upstream.tls != .off, !domain.hasPrefix("[") else { return .success(TLSPolicy(mode: upstream.tls)) }
+        if isSecure {
             // RFC 7672 §2.2.2: look for TLSA records at the CNAME target first, then at the original name.
-            for base in [canonical, host.name].compactMap(\.self) {
+            for base in [canonical, host].compactMap(\.self) {
                 do throws(DNSError) {
                     let answer = try await lookUp("_\(upstream.port)._tcp.\(base)", .tlsa)
                     guard answer.outcome == .found, answer.isSecure else { continue }
-                    return .success(TLSPolicy(answer.tlsaRecords, base: base, domain: domain.name))
+                    return .success(TLSPolicy(answer.tlsaRecords, base: base, domain: domain))
                 } catch {
                     // RFC 7672 §2.1.2: defer, so that an attacker who blocks the lookup cannot force plaintext.
                     var failure = DomainFailure(error)
                     failure.reply.enhanced = EnhancedCode(4, 7, 5)
+                    failure.isAboutTLS = true
                     return .failure(failure)
                 }
             }
         }
-        if let policy, policy.mode == .enforce {
-            guard policy.names(host.name) else {
-                return .failure(
-                    DomainFailure(Reply(451, 4, 7, 5, "\(host.name) is not in the MTA-STS policy of \(domain)")))
+        if let permitted = hosts.permitted {
+            guard permitted.contains(host) else {
+                var failure = DomainFailure(Reply(451, 4, 7, 5, "\(host) is not in the MTA-STS policy of \(domain)"))
+                failure.isAboutTLS = true
+                return .failure(failure)
             }
-            return .success(TLSPolicy(mode: .required, verification: .full, serverName: host.name, reason: "MTA-STS"))
+            return .success(TLSPolicy(mode: .required, verification: .full, serverName: host, reason: "MTA-STS"))
         }
         return .success(
             TLSPolicy(
-                mode: upstream.tls, verification: upstream.tls == .verify ? .full : .none, serverName: host.name,
-                isSecure: host.isSecure))
+                mode: upstream.tls, verification: upstream.tls == .verify ? .full : .none, serverName: host,
+                isSecure: hosts.isSigned))
     }
 
     /// Whether a connection leads to one of this relay's own listeners.
@@ -229,16 +244,17 @@ final class MailExchangers {
     // MARK: Diagnostics
 
     /// One line per MX host of the domain, in the order in which they are tried, or the reason why there is none.
-    func describe(_ domain: String, _ upstream: Upstream) async -> [String] {
-        let hosts: [MailHost]
-        switch await self.hosts(of: domain) {
-        case .success(let found): hosts = found
-        case .failure(let failure): return [failure.reply.description]
+    func describe(_ domain: String, _ upstream: Upstream) async -> (first: String?, lines: [String]) {
+        let (sorted, hosts): ([MailHost], MailHosts)
+        do throws(DomainFailure) {
+            sorted = try await records(of: domain).get().0
+            hosts = try await self.hosts(of: domain, upstream).get()
+        } catch {
+            return (nil, [error.reply.description])
         }
-        let policy = await policy(of: domain, upstream)
         var lines: [String] = []
-        for host in hosts.prefix(MailExchangers.maximumAddresses) {
-            switch await targets(at: host, of: DirectDomain(domain), policy, upstream) {
+        for host in sorted.prefix(MailExchangers.maximumAddresses) {
+            switch await targets(at: host.name, among: hosts, of: domain, upstream) {
             case .success(let targets):
                 let addresses = targets.map { $0.address.host }.sorted().joined(separator: " ")
                 let tls = targets.first?.tls?.words ?? ""
@@ -246,7 +262,7 @@ final class MailExchangers {
             case .failure(let failure): lines.append("\(host.preference) \(host.name): \(failure.reply)")
             }
         }
-        return lines
+        return (sorted.first?.name, lines)
     }
 }
 
@@ -281,6 +297,16 @@ struct TLSPolicy: Hashable, Sendable {
             serverName: base, reason: "DANE")
     }
 
+    /// What a connection that meets this policy has shown.
+    var proof: HostProof {
+        guard reason == "DANE" else { return verification == .full ? .authority : .nothing }
+        // Usage 2 is DANE-TA (RFC 7218 §2.1).
+        if case .records(let records) = verification.trust, records.contains(where: { $0.usage == 2 }) {
+            return .daneForDomain
+        }
+        return .dane
+    }
+
     var words: String { reason.isEmpty ? mode.rawValue : "\(mode.rawValue) (\(reason))" }
 }
 
@@ -308,12 +334,13 @@ extension DomainFailure {
     init(_ error: DNSError) {
         let isSilent = if case .bogus = error { false } else { true }
         self.init(Reply(451, 4, 4, 3, error.description), isSilent: isSilent)
+        isAboutTLS = !isSilent
     }
 }
 
 extension MailExchangers.Settings {
     init(_ configuration: Configuration) {
-        let names = [configuration.smtp.hostname] + configuration.upstreams.compactMap(\.helo)
+        let names = [configuration.smtp.hostname] + configuration.upstreams.flatMap(\.heloNames)
         self.init(
             dns: configuration.dns, own: Set(names.map { $0.lowercased() }),
             ports: Set(configuration.smtp.listeners.map(\.address.port)))

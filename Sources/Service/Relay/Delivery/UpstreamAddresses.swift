@@ -84,9 +84,9 @@ final class UpstreamAddresses {
         }
     }
 
-    /// False if source addresses are configured and none has the target's IP version.
-    func mayConnect(to target: SocketAddress) -> Bool {
-        sources.isEmpty || sources.contains { $0.address.isSameFamily(as: target) }
+    /// False if source addresses are configured and none of these entries has the target's IP version.
+    func mayConnect(to target: SocketAddress, from entries: [String]) -> Bool {
+        sources.isEmpty || sources.contains { entries.contains($0.entry) && $0.address.isSameFamily(as: target) }
     }
 
     /// Reorders the targets so that those with the same IP version as the source address `entry` come first.
@@ -96,10 +96,14 @@ final class UpstreamAddresses {
             + targets.filter { !$0.address.isSameFamily(as: source) }
     }
 
-    /// The local address to bind: the preferred one, or else the next in rotation. Nil lets the system choose.
-    func source(for target: SocketAddress, preferring entry: String?) -> Source? {
-        if let preferred = sources.first(where: { $0.entry == entry }), preferred.address.isSameFamily(as: target) {
-            return preferred
+    /// The local address to bind: the first of `entries` that fits, or else the next in rotation. Nil lets the system choose.
+    func source(for target: SocketAddress, preferring entries: [String]) -> Source? {
+        let fitting = entries.compactMap { entry in
+            sources.first { $0.entry == entry && $0.address.isSameFamily(as: target) }
+        }
+        // Nodes may share one list, of which each has only some addresses.
+        if let source = fitting.dropLast().first(where: { $0.address.address?.isUnassigned == false }) ?? fitting.last {
+            return source
         }
         for _ in sources.indices {
             nextSource = (nextSource + 1) % sources.count

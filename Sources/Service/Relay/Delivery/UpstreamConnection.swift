@@ -21,9 +21,11 @@ final class UpstreamConnection {
     let id: ConnectionID
     let route: UpstreamRoute
     let deliveries: Deliveries
-    private let helo: String
-    /// The recipient domain, if the upstream delivers directly to MX hosts.
-    private let domain: DirectDomain?
+    private let hostname: String
+    /// Set if the upstream delivers directly to MX hosts.
+    private let direct: DirectTarget?
+    /// Cancelling it ends a TCP handshake.
+    var task: Task<Void, Never>?
     private var timeouts: ClientTimeouts
     /// Nil unless this connection is only a check.
     private var sendersToCheck: [Address]?
@@ -72,15 +74,16 @@ final class UpstreamConnection {
         var isContentSent = false
     }
 
-    init(_ id: ConnectionID, _ route: UpstreamRoute, _ deliveries: Deliveries, helo: String, for domain: DirectDomain?)
-    {
+    init(
+        _ id: ConnectionID, _ route: UpstreamRoute, _ deliveries: Deliveries, hostname: String, to direct: DirectTarget?
+    ) {
         self.id = id
         self.route = route
         self.deliveries = deliveries
-        self.helo = helo
-        self.domain = domain
+        self.hostname = hostname
+        self.direct = direct
         timeouts = route.upstream.timeouts
-        session = ClientSession(ClientSession.Configuration(helo: helo))
+        session = ClientSession(ClientSession.Configuration(helo: hostname))
     }
 
     var upstream: String { route.upstream.name }
@@ -110,8 +113,9 @@ final class UpstreamConnection {
     func quit() {
         isQuitting = true
         isEndReported = true
-        // If the connection is still opening, its task sees the flag and gives up.
-        if isReady { handle(.quit) } else { connection?.close() }
+        if isReady { return handle(.quit) }
+        task?.cancel()
+        connection?.close()
     }
 
     func breakOff() {
@@ -126,7 +130,7 @@ final class UpstreamConnection {
         guard isReady, let connection, let opened, !isOver else {
             connection?.close()
             guard !isEndReported else { return }
-            if domain != nil, let failure = directFailure.found {
+            if direct != nil, let failure = directFailure.found {
                 return deliveries.host.feed(.domainFailed(id, failure))
             }
             let failure = failure ?? UpstreamFailure(stage: .connect, text: "no address could be reached")
@@ -167,7 +171,7 @@ final class UpstreamConnection {
 
     /// Tries the upstream's addresses until a connection is ready for mail.
     private func open() async {
-        if let domain, let exchangers = deliveries.exchangers { return await open(for: domain, exchangers) }
+        if let direct, let exchangers = deliveries.exchangers { return await open(for: direct, exchangers) }
         let targets: [UpstreamAddresses.Target]
         switch await route.addresses.targets() {
         case .success(let found): targets = found
@@ -211,7 +215,8 @@ final class UpstreamConnection {
         let upstream = route.upstream
         let opened: Connection
         let began = Clock.instant()
-        let source = route.addresses.source(for: target.address, preferring: requestedSource)
+        let source = route.addresses.source(
+            for: target.address, preferring: direct?.sources ?? requestedSource.map { [$0] } ?? [])
         usedSource = source?.entry
         do throws(ConnectionError) {
             opened = try await Connection.connect(
@@ -220,6 +225,7 @@ final class UpstreamConnection {
             opened.heedsCancellation = false
             opened.pool = deliveries.pool
             connection = opened
+            if isQuitting { throw .cancelled }
             if upstream.implicitTLS { try await encrypt(opened, target) }
         } catch {
             connection?.close()
@@ -227,10 +233,10 @@ final class UpstreamConnection {
             directFailure.connecting = error
             return .failed
         }
-        if domain != nil, deliveries.exchangers?.isRelay(opened.local, target.address) == true {
+        if direct != nil, deliveries.exchangers?.isRelay(opened.local, target.address) == true {
             opened.close()
             failure = UpstreamFailure(
-                stage: .connect, reply: MailHost.loop(domain?.name ?? "").reply, text: target.remote)
+                stage: .connect, reply: MailHost.loop(direct?.domain ?? "").reply, text: target.remote)
             return .failed
         }
         let stood = Clock.instant()
@@ -238,7 +244,8 @@ final class UpstreamConnection {
             upstream.implicitTLS || tls == .off ? .off : tls == .opportunistic ? .opportunistic : .required
         session = ClientSession(
             ClientSession.Configuration(
-                helo: helo, tls: mode, pipelining: upstream.pipelining, chunking: upstream.chunking,
+                helo: upstream.helo(from: usedSource) ?? hostname, tls: mode, pipelining: upstream.pipelining,
+                chunking: upstream.chunking,
                 mechanisms: route.mechanisms, sendersToCheck: sendersToCheck ?? []))
         isOver = false
         failure = nil
@@ -261,11 +268,12 @@ final class UpstreamConnection {
             }
             await readOnce(opened)
         }
-        let facts = ConnectionFacts(
+        var facts = ConnectionFacts(
             connect: stood - began, greeting: Clock.instant() - stood,
             certificateExpiry: opened.tls?.peerCertificate?.expiry,
             certificateNotice: opened.tls?.peerCertificate?.notice ?? .zero,
             isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
+        facts.proof = target.tls?.proof ?? .nothing
         self.opened = Opened(remote: target.remote, tls: UpstreamTLS.words(opened.tls), facts: facts)
         guard isReady else {
             opened.close()
@@ -290,7 +298,7 @@ final class UpstreamConnection {
         defer { connection.whenReadable = nil }
         receive(connection)
         // Report an unresponsive peer only for a fixed upstream: with direct delivery, it is just one domain's MX host.
-        var watchesSilence = domain == nil
+        var watchesSilence = direct == nil
         if watchesSilence { connection.probeWhileIdle() }
         while !isOver {
             let expiry = secret?.expiry ?? .distantFuture

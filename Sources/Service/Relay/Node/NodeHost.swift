@@ -182,8 +182,9 @@ package final class NodeHost: @unchecked Sendable {
             submissions.removeValue(forKey: ticket.number)?.resume(returning: answer)
         case .streamDurable(let stream, let bytes): streams[stream]?.durable(bytes)
         case .streamLost(let stream): streams[stream]?.lose()
-        case .connect(let connection, let upstream, let domain, let source):
-            deliveries?.connect(connection, upstream, for: domain, from: source)
+        case .findHosts(let upstream, let domain): deliveries?.findHosts(of: domain, by: upstream)
+        case .connect(let connection, let upstream, let target, let source):
+            deliveries?.connect(connection, upstream, to: target, from: source)
         case .transact(let connection, let transaction): deliveries?.transact(connection, transaction)
         case .attemptCommitted(let connection, let transaction):
             deliveries?.attemptCommitted(connection, transaction)

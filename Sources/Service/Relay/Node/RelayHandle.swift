@@ -153,13 +153,16 @@ package final class RelayHandle: @unchecked Sendable {
     package func explain(_ subject: RouteSubject) async -> RouteExplanation {
         var found = await read { $0.explain(subject, at: $1) }
         let names = found.upstreams.map(\.name)
-        found.mailHosts = await onLoopAsync { host -> [String] in
+        let hosts = await onLoopAsync { host -> (first: String?, lines: [String]) in
             for name in names {
-                let hosts = await host.deliveries?.mailHosts(of: subject.recipient.domainKey, by: name) ?? []
-                if !hosts.isEmpty { return hosts }
+                if let hosts = await host.deliveries?.mailHosts(of: subject.recipient.domainKey, by: name) {
+                    return hosts
+                }
             }
-            return []
+            return (nil, [])
         }
+        if let first = hosts.first { found = await read { $0.explain(subject, mxHost: first, at: $1) } }
+        found.mailHosts = hosts.lines
         return found
     }
 

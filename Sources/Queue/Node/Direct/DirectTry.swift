@@ -1,0 +1,61 @@
+internal import Primitives
+internal import SMTP
+
+/// A job's progress at an upstream that delivers directly.
+struct DirectTry: Sendable {
+    /// What the earlier sessions of this try have left open.
+    struct Detour: Sendable {
+        let lane: Int
+        var remote = ""
+        var replies: [UInt32: Reply] = [:]
+        /// The recipients that no other upstream should get: greylisted ones, and those with a full mailbox.
+        var staying: Set<UInt32> = []
+        /// The source address that was blocked.
+        var blockedSource: String?
+        /// Set once the job has moved to the next MX host, which it tries from the same source address.
+        var keptSource: String?
+    }
+
+    let domain: String
+    var hosts: MailHosts
+    /// A job that has waited beyond this time needs a new lookup.
+    let validUntil: Instant
+    var detour: Detour?
+
+    var isAtNextHost: Bool { detour?.keptSource != nil }
+}
+
+/// What decides which mail a direct connection may carry.
+struct DirectSession: Sendable {
+    /// After this time, mail tries the preferred hosts again.
+    private static let backupLifetime = Duration.seconds(10)
+
+    let domain: String
+    let hosts: MailHosts
+    let site: SiteKey
+    let isAtNextHost: Bool
+    /// When the connection was opened or, later, became ready.
+    var since: Instant
+    /// The entry of `sourceAddresses`; empty for the system's choice.
+    var source: String
+    var host = ""
+    var proof = HostProof.nothing
+
+    /// Whether a connection opened for this mail would be no better.
+    ///
+    /// - Parameters:
+    ///   - requiresTLS: Whether the message has REQUIRETLS, which depends on its own domain's DNS (RFC 8689 §4.2.1).
+    ///   - verifiesAll: Whether the upstream has `tls: "verify"`.
+    func suits(_ mail: DirectTry, requiresTLS: Bool, verifiesAll: Bool, at now: Instant) -> Bool {
+        let wanted = mail.hosts
+        guard wanted.prefers(host) || wanted.tiers == hosts.tiers && now - since < Self.backupLifetime else {
+            return false
+        }
+        if mail.domain == domain, wanted.isSigned == hosts.isSigned, wanted.permitted == hosts.permitted { return true }
+        // Only a signed domain's connection has looked for TLSA records.
+        guard !requiresTLS, hosts.isSigned || !wanted.isSigned else { return false }
+        if wanted.isSigned, proof == .dane || proof == .daneForDomain { return proof == .dane }
+        guard let permitted = wanted.permitted else { return !verifiesAll || proof == .authority }
+        return proof == .authority && permitted.contains(host)
+    }
+}

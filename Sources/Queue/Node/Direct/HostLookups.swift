@@ -1,0 +1,43 @@
+internal import Primitives
+
+/// Caches the MX hosts of domains, and limits the lookups in progress.
+struct HostLookups: Sendable {
+    /// Half of the resolver's ports, so that connections can still look up addresses.
+    private static let maximumRunning = 512
+    private static let maximumCached = 20_000
+    private static let lifetimes = Duration.seconds(1)...Duration.minutes(5)
+
+    private var cache: [String: (hosts: MailHosts, until: Instant)] = [:]
+    private var order = Deque<(domain: String, until: Instant)>()
+    private var wanted = PriorityQueue<String>()
+    private var running = 0
+
+    func hosts(of domain: String, at now: Instant) -> MailHosts? {
+        cache[domain].flatMap { now < $0.until ? $0.hosts : nil }
+    }
+
+    mutating func request(_ domain: String, for key: FairKey, priority: Int8) {
+        _ = wanted.append(domain, for: key, priority: priority)
+    }
+
+    /// The next domain to look up. The lookup counts as running until `finished`.
+    mutating func start() -> String? {
+        guard running < Self.maximumRunning, let domain = wanted.popFirst() else { return nil }
+        running += 1
+        return domain
+    }
+
+    mutating func finished(_ domain: String, _ result: Result<MailHosts, DomainFailure>, at now: Instant) {
+        running -= 1
+        guard case .success(let hosts) = result else { return }
+        let until = now + min(max(hosts.timeToLive, Self.lifetimes.lowerBound), Self.lifetimes.upperBound)
+        cache[domain] = (hosts, until)
+        order.append((domain, until))
+        while let oldest = order.first, oldest.until <= now || order.count > Self.maximumCached {
+            _ = order.popFirst()
+            if cache[oldest.domain]?.until == oldest.until { cache[oldest.domain] = nil }
+        }
+    }
+
+    mutating func clearCache() { cache = [:] }
+}

@@ -1,0 +1,65 @@
+/// The MX hosts of a recipient domain, and the TLS that it requires of them.
+package struct MailHosts: Hashable, Sendable {
+    /// Names or IP addresses, grouped by preference, best first.
+    package private(set) var tiers: [[String]]
+    /// Domains with the same hosts form one site.
+    package let site: String
+    /// The domain has no MX record, and is its own host (RFC 5321 §5.1).
+    package var isImplicit = false
+    /// DNSSEC validated the MX records or their absence, so DANE applies (RFC 7672 §2.2.1).
+    package var isSigned = false
+    /// With an enforced MTA-STS policy, the hosts that it lists.
+    package var permitted: [String]?
+    package var timeToLive = Duration.minutes(5)
+
+    package init(_ tiers: [[String]]) {
+        self.tiers = tiers.map { $0.sorted() }
+        site = tiers.joined().sorted().joined(separator: " ")
+    }
+
+    var first: String { tiers.first?.first ?? "" }
+
+    func prefers(_ host: String) -> Bool { tiers.first?.contains(host) == true }
+
+    /// Only the most preferred hosts, unless a policy may rule those out.
+    var best: MailHosts {
+        var best = self
+        if permitted?.contains(where: prefers) != false { best.tiers = Array(tiers.prefix(1)) }
+        return best
+    }
+
+    /// The other hosts of the same site; nil if there are none.
+    func without(_ host: String) -> MailHosts? {
+        var rest = self
+        rest.tiers = tiers.map { $0.filter { $0 != host } }.filter { !$0.isEmpty }
+        return rest.tiers.isEmpty ? nil : rest
+    }
+
+    /// For mail with `TLS-Required: No` (RFC 8689 §5).
+    var withoutTLSPolicy: MailHosts {
+        var plain = self
+        plain.isSigned = false
+        plain.permitted = nil
+        return plain
+    }
+}
+
+/// Where a direct connection should go.
+package struct DirectTarget: Hashable, Sendable {
+    package var domain: String
+    /// These hosts must be used without a new lookup, or one domain could redirect the mail of its whole site. Nil for a probe,
+    /// which carries no mail.
+    package var hosts: MailHosts?
+    /// The entries of `sourceAddresses` that may be used, best first. Each host gets the first that has its IP version.
+    package var sources: [String]
+}
+
+/// The TLS policy that an MX host has met.
+package enum HostProof: Hashable, Sendable {
+    case nothing
+    /// A certificate authority vouches for the host's name.
+    case authority
+    case dane
+    /// DANE with a trust anchor, where the certificate may name only the recipient domain (RFC 7672 §3.2.2).
+    case daneForDomain
+}

@@ -1,0 +1,94 @@
+internal import Primitives
+internal import SMTP
+
+/// What a node has learned about one MX site, for each of its source addresses.
+struct SiteHealth: Sendable {
+    /// A pause of one source address at the site. It doubles with each failure in a row.
+    struct BackOff: Sendable {
+        enum Cause: Sendable { case noSession, block, throttling, greylisting }
+
+        var cause: Cause
+        var reply: Reply
+        var remote: String
+        /// The only sender that the pause applies to; nil for all.
+        var sender: UInt64?
+        /// When the first of the failed attempts began, and when the last one failed.
+        var since: Instant
+        var last: Instant
+        var failures = 1
+
+        var length: Duration { min(.seconds(1 << min(failures - 1, 5)), .seconds(30)) }
+        var until: Instant { last + length }
+
+        /// Whether other addresses should go first. The longer a failure took, the more another would cost.
+        func castsDoubt(at now: Instant) -> Bool { now - last < max(length, last - since) * 20 }
+    }
+
+    /// How long failures are remembered.
+    static let memory = Duration.minutes(10)
+    private static let limitMemory = Duration.minutes(1)
+
+    private var backOffs: [String: BackOff] = [:]
+    private var connectionLimits: [String: (count: Int, until: Instant)] = [:]
+    private var nextHostFailed: Instant?
+    /// The site has kept a connection waiting, and none has become ready since.
+    var isSlow = false
+    /// The recipient count of the last transaction that the site rejected for having too many.
+    var refusedCount = Int.max
+
+    var isOrdinary: Bool {
+        backOffs.isEmpty && connectionLimits.isEmpty && nextHostFailed == nil && !isSlow && refusedCount == .max
+    }
+
+    // MARK: Results
+
+    /// Starts or extends a pause. Returns the number of failures in a row.
+    @discardableResult
+    mutating func backOff(_ source: String, _ failure: BackOff) -> Int {
+        var pause = failure
+        pause.reply = failure.reply.shortened
+        if let earlier = lastFailure(of: source, at: failure.last) {
+            // Attempts that ran at the same time count once.
+            pause.failures = earlier.failures + (failure.since > earlier.last ? 1 : 0)
+            pause.since = earlier.since
+            if earlier.sender != failure.sender { pause.sender = nil }
+        }
+        backOffs[source] = pause
+        return pause.failures
+    }
+
+    mutating func connected(from source: String) {
+        isSlow = false
+        if backOffs[source]?.cause != .throttling { backOffs[source] = nil }
+    }
+
+    mutating func accepted(from source: String, sender: UInt64, began: Instant) {
+        guard let pause = backOffs[source], began >= pause.last, pause.sender ?? sender == sender else { return }
+        backOffs[source] = nil
+    }
+
+    mutating func limitConnections(of source: String, to count: Int, at now: Instant) {
+        connectionLimits[source] = (count, now + Self.limitMemory)
+    }
+
+    mutating func failedAtNextHost(at now: Instant) { nextHostFailed = now }
+
+    // MARK: Queries
+
+    func lastFailure(of source: String, at now: Instant) -> BackOff? {
+        backOffs[source].flatMap { now - $0.last < Self.memory ? $0 : nil }
+    }
+
+    /// The pause that keeps a job from using this address. A failed connection counts for all jobs that were waiting for it.
+    func pause(of source: String, for sender: UInt64, queued: Instant, at now: Instant) -> BackOff? {
+        guard let pause = backOffs[source], pause.sender ?? sender == sender else { return nil }
+        return now < pause.until || pause.cause != .throttling && queued <= pause.last ? pause : nil
+    }
+
+    func connectionLimit(of source: String, at now: Instant) -> Int {
+        connectionLimits[source].flatMap { now < $0.until ? $0.count : nil } ?? .max
+    }
+
+    /// False while the other hosts are known to be dead, as backup MX hosts often are.
+    func hasNextHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.memory } ?? true }
+}

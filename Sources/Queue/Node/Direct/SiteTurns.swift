@@ -1,0 +1,112 @@
+internal import Primitives
+internal import Routing
+
+/// The sites that wait for something that all sites share. They take turns by priority, user and author, as jobs do in a `Lane`.
+struct SiteTurns: Sendable {
+    enum Need: Hashable, Sendable {
+        /// A site's only connection, a further one, or one to a site that is known to be slow.
+        case firstConnection, extraConnection, slowConnection
+        /// A sending limit. Nil stands for all providers without limits of their own.
+        case limit(ProviderID?)
+
+        var isLimit: Bool { if case .limit = self { true } else { false } }
+    }
+
+    struct Turn: Hashable, Sendable {
+        let site: SiteKey
+        fileprivate var key: FairKey
+        fileprivate let priority: Int8
+
+        init(_ site: SiteKey, for job: Job) {
+            self.site = site
+            priority = job.priority
+            key = job.fairKey
+            key.destination = site.number
+            // Retries count as another user, so that new mail does not wait for a whole round of them.
+            if job.isRetry { key.user = ~key.user }
+        }
+    }
+
+    /// Turns of sites that no longer have this need are skipped when they come up.
+    private struct Line: Sendable {
+        let need: Need
+        var turns = PriorityQueue<Turn>()
+        var members: Set<Turn> = []
+        var sites = 0
+        /// When the limits are checked again.
+        var until = Instant(nanoseconds: 0)
+    }
+
+    /// The most recently served is last.
+    private var lines: [Line] = []
+    private var needs: [SiteKey: Need] = [:]
+    private var served = 0
+
+    func need(of site: SiteKey) -> Need? { needs[site] }
+    func isAwaited(_ need: Need) -> Bool { lines.contains { $0.need == need } }
+    var nextLimitCheck: Instant? { lines.lazy.filter(\.need.isLimit).map(\.until).min() }
+
+    /// - Parameter until: Set if the limits have just refused this turn, which then stays first.
+    mutating func wait(_ turn: Turn, for need: Need, until: Instant? = nil) {
+        let isNew = needs[turn.site] != need
+        if isNew { endWait(of: turn.site) }
+        if !isAwaited(need) { lines.insert(Line(need: need), at: 0) }
+        guard let index = lines.firstIndex(where: { $0.need == need }) else { return }
+        needs[turn.site] = need
+        if isNew { lines[index].sites += 1 }
+        if let until { lines[index].until = until }
+        guard lines[index].members.insert(turn).inserted || until != nil else { return }
+        if until == nil {
+            _ = lines[index].turns.append(turn, for: turn.key, priority: turn.priority)
+        } else {
+            _ = lines[index].turns.prepend(turn, priority: turn.priority)
+        }
+    }
+
+    mutating func endWait(of site: SiteKey) {
+        guard let need = needs.removeValue(forKey: site), let index = lines.firstIndex(where: { $0.need == need })
+        else { return }
+        lines[index].sites -= 1
+        if lines[index].sites == 0 { lines.remove(at: index) }
+    }
+
+    /// Removes the next turn whose need can be met. Nine times out of ten, a line with a higher priority goes first.
+    mutating func next(room: ConnectionRoom, at now: Instant) -> SiteKey? {
+        while true {
+            let due = lines.indices.filter {
+                !lines[$0].turns.isEmpty && lines[$0].until <= now && room.allows(lines[$0].need)
+            }
+            let chosen = served == 9 ? due.first : due.max { lines[$0].turns.highest < lines[$1].turns.highest }
+            guard let index = chosen, let turn = lines[index].turns.popFirst() else { return nil }
+            lines[index].members.remove(turn)
+            if needs[turn.site] == lines[index].need { return turn.site }
+        }
+    }
+
+    /// Moves the site's line to the end of the round, after the site has used its turn.
+    mutating func used(by site: SiteKey) {
+        served = (served + 1) % 10
+        if let index = lines.firstIndex(where: { $0.need == needs[site] }) { lines.append(lines.remove(at: index)) }
+    }
+
+    mutating func askLimits(at now: Instant) {
+        for index in lines.indices { lines[index].until = now }
+    }
+}
+
+/// Divides an upstream's connections so that neither busy nor slow sites can take them all.
+struct ConnectionRoom {
+    let allowed: Int
+    /// The connections that are not idle, and those of them that wait for a slow site's greeting.
+    let busy: Int
+    let slow: Int
+
+    func allows(_ need: SiteTurns.Need) -> Bool {
+        switch need {
+        case .firstConnection: busy < allowed
+        case .extraConnection: busy < allowed - allowed / 4
+        case .slowConnection: allows(.extraConnection) && slow < max(1, allowed / 2)
+        case .limit: true
+        }
+    }
+}

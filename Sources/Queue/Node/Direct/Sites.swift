@@ -1,0 +1,209 @@
+internal import Primitives
+
+typealias SiteKey = SlabKey
+
+/// The jobs and connections of an upstream that delivers directly, by MX site.
+///
+/// Until its hosts are known, a domain is a site of its own. A site is removed when it has no jobs, no connections and no recent
+/// failure.
+struct Sites: Sendable {
+    /// A job's position.
+    struct Place: Hashable, Sendable {
+        let site: SiteKey
+        fileprivate let handle: PriorityQueue<JobKey>.Handle
+        fileprivate let isAtNextHost: Bool
+    }
+
+    enum Name: Hashable, Sendable { case hosts(String), unresolved(domain: String) }
+
+    private struct Site: Sendable {
+        let name: Name
+        var jobs = PriorityQueue<JobKey>()
+        /// Separate, so that a dead backup host does not hold up the mail that the first host takes.
+        var jobsAtNextHost = PriorityQueue<JobKey>()
+        var connections: [ConnectionID] = []
+        var health = SiteHealth()
+        var generation = 0
+        var lookup: Result<MailHosts, DomainFailure>?
+        var isResolving = false
+        var isChanged = false
+        var isRemembered = false
+        var lastUsed = Instant(nanoseconds: 0)
+
+        var isIdle: Bool { jobs.isEmpty && jobsAtNextHost.isEmpty && connections.isEmpty && !isResolving && !isChanged }
+    }
+
+    /// A connection that is not ready after this time makes way for a site that waits.
+    static let patience = Duration.seconds(2)
+    private static let maximumRemembered = 20_000
+
+    var turns = SiteTurns()
+    var lookups = HostLookups()
+    var network = NetworkWatch()
+    /// Set during `Node.pumpDirect`, which its own effects may call again.
+    var isPumping = false
+    private(set) var jobCount = 0
+    /// Counts opened connections, to rotate the source addresses.
+    private(set) var opened = 0
+
+    private var sites = Slab<Site>()
+    private var index: [Name: SiteKey] = [:]
+    /// The sites that may be able to do something.
+    private var changed = Deque<SiteKey>()
+    /// The idle sites that are kept for their health.
+    private var remembered = Deque<SiteKey>()
+    /// The connections that are not ready yet, oldest first, and apart from them those to slow sites.
+    private var opening: [(id: ConnectionID, since: Instant)] = []
+    private var openingSlowly: Set<ConnectionID> = []
+    /// Health from an earlier generation is void.
+    private var generation = 0
+
+    /// Finds or adds a site, and marks it as changed.
+    mutating func touch(_ name: Name) -> SiteKey {
+        let key = index[name] ?? sites.insert(Site(name: name))
+        index[name] = key
+        touch(key)
+        return key
+    }
+
+    mutating func touch(_ key: SiteKey) {
+        guard sites.contains(key), !sites[key].isChanged else { return }
+        sites[key].isChanged = true
+        changed.append(key)
+    }
+
+    var hasChanged: Bool { !changed.isEmpty }
+
+    mutating func nextChanged() -> SiteKey? {
+        guard let key = changed.popFirst() else { return nil }
+        sites[key].isChanged = false
+        return key
+    }
+
+    subscript(health key: SiteKey) -> SiteHealth {
+        get { sites[key].generation == generation ? sites[key].health : SiteHealth() }
+        set {
+            sites[key].health = newValue
+            sites[key].generation = generation
+        }
+    }
+
+    /// Forgets all failures and lookups.
+    mutating func reset() {
+        generation += 1
+        lookups.clearCache()
+    }
+
+    // MARK: Jobs
+
+    /// Queues a job. One that has begun goes to the head.
+    mutating func append(_ key: JobKey, _ job: Job, to name: Name, atHead: Bool) -> Place {
+        let site = touch(name)
+        if case .unresolved(let domain) = name, sites[site].lookup == nil, !sites[site].isResolving {
+            sites[site].isResolving = true
+            lookups.request(domain, for: job.fairKey, priority: job.priority)
+        }
+        // The site's turn may be far back, behind another user's bulk mail.
+        if let need = turns.need(of: site) { turns.wait(SiteTurns.Turn(site, for: job), for: need) }
+        jobCount += 1
+        let isAtNextHost = job.direct?.isAtNextHost == true
+        let handle = withJobs(of: site, isAtNextHost) {
+            atHead ? $0.prepend(key, priority: job.priority) : $0.append(key, for: job.fairKey, priority: job.priority)
+        }
+        return Place(site: site, handle: handle, isAtNextHost: isAtNextHost)
+    }
+
+    func first(at site: SiteKey, isAtNextHost: Bool) -> JobKey? {
+        isAtNextHost ? sites[site].jobsAtNextHost.first : sites[site].jobs.first
+    }
+
+    mutating func removeFirst(at site: SiteKey, isAtNextHost: Bool) {
+        if withJobs(of: site, isAtNextHost, { $0.popFirst() }) != nil { jobCount -= 1 }
+    }
+
+    mutating func remove(at place: Place) {
+        guard sites.contains(place.site),
+            withJobs(of: place.site, place.isAtNextHost, { $0.remove(place.handle) }) != nil
+        else { return }
+        jobCount -= 1
+        touch(place.site)
+    }
+
+    mutating func removeAll(where isMeant: (JobKey) -> Bool) -> [JobKey] {
+        var keys: [SiteKey] = []
+        sites.forEach { key, site in if !site.isIdle { keys.append(key) } }
+        var removed: [JobKey] = []
+        for key in keys {
+            removed += sites[key].jobs.removeAll(where: isMeant) + sites[key].jobsAtNextHost.removeAll(where: isMeant)
+            touch(key)
+        }
+        jobCount -= removed.count
+        return removed
+    }
+
+    private mutating func withJobs<Value>(
+        of site: SiteKey, _ isAtNextHost: Bool, _ body: (inout PriorityQueue<JobKey>) -> Value
+    ) -> Value {
+        isAtNextHost ? body(&sites[site].jobsAtNextHost) : body(&sites[site].jobs)
+    }
+
+    // MARK: Lookups
+
+    mutating func resolved(_ domain: String, _ result: Result<MailHosts, DomainFailure>, at now: Instant) {
+        lookups.finished(domain, result, at: now)
+        let site = touch(.unresolved(domain: domain))
+        sites[site].isResolving = false
+        sites[site].lookup = result
+    }
+
+    func lookup(of site: SiteKey) -> Result<MailHosts, DomainFailure>? { sites[site].lookup }
+
+    // MARK: Connections
+
+    func connections(to site: SiteKey) -> [ConnectionID] { sites[site].connections }
+    var slowCount: Int { openingSlowly.count }
+
+    /// The oldest connection that is not ready, and when it must make way.
+    var longestOpening: (id: ConnectionID, deadline: Instant)? {
+        opening.first.map { ($0.id, $0.since + Self.patience) }
+    }
+
+    mutating func opened(_ id: ConnectionID, to site: SiteKey, at now: Instant) {
+        opened += 1
+        sites[site].connections.append(id)
+        if self[health: site].isSlow { openingSlowly.insert(id) } else { opening.append((id, now)) }
+    }
+
+    mutating func endOpening(_ id: ConnectionID, to site: SiteKey) {
+        opening.removeAll { $0.id == id }
+        openingSlowly.remove(id)
+        touch(site)
+    }
+
+    mutating func closed(_ id: ConnectionID, to site: SiteKey) {
+        sites[site].connections.removeAll { $0 == id }
+        endOpening(id, to: site)
+    }
+
+    // MARK: Forgetting
+
+    /// Called after a site was served. Also checks one remembered site, so that these do not pile up.
+    mutating func forgetIfIdle(_ key: SiteKey, at now: Instant) {
+        sites[key].lastUsed = now
+        guard sites[key].isIdle else { return }
+        if self[health: key].isOrdinary {
+            forget(key)
+        } else if !sites[key].isRemembered {
+            sites[key].isRemembered = true
+            remembered.append(key)
+        }
+        guard let old = remembered.popFirst(), sites.contains(old) else { return }
+        let isExpired = now - sites[old].lastUsed > SiteHealth.memory || remembered.count >= Self.maximumRemembered
+        if sites[old].isIdle, isExpired { forget(old) } else { remembered.append(old) }
+    }
+
+    private mutating func forget(_ key: SiteKey) {
+        turns.endWait(of: key)
+        if let site = sites.remove(key) { index[site.name] = nil }
+    }
+}

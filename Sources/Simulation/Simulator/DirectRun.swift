@@ -1,0 +1,259 @@
+import Node
+import Primitives
+import Routing
+import SMTP
+
+/// Direct delivery to sites that misbehave in various ways (`ops/docs/direct.md`). The seed draws the sites, the source addresses,
+/// the traffic and a limit.
+///
+/// A healthy site's mail leaves within seconds, unless the limit was used up meanwhile. Mail that another host, source address or
+/// upstream can take leaves without a retry. No limit is exceeded, and nothing bounces.
+package struct DirectRun {
+    private enum Limit: CaseIterable {
+        case none, connections, siteConnections, rate, slowRate, providerRate, providerConnections, daily, warmup
+    }
+
+    /// What must happen to a domain's mail.
+    private enum Promise {
+        case prompt
+        /// It leaves directly, and long before its first retry.
+        case sameTry
+        case byFallback
+        case nothing
+    }
+
+    private final class Log {
+        var submitted: [(id: MessageID, at: Instant, domain: String, recipients: Int)] = []
+        var delivered: [MessageID: [(at: Instant, upstream: String)]] = [:]
+        var begun: [Simulation.Begun] = []
+    }
+
+    private static let dailyLimit = 60
+    private static let firstRetry = Duration.minutes(10)
+
+    private let simulation: Simulation
+    private let log = Log()
+    private var random: SeededRandom
+    private let limit: Limit
+    private let upstream: Upstream
+    private let hasFallback: Bool
+    private var promises: [String: Promise] = [:]
+    private var hangingSites = 0
+
+    package static func run(seed: UInt64, trace: ((String) -> Void)? = nil) -> Simulation {
+        var run = DirectRun(seed: seed)
+        run.simulation.trace = trace
+        run.drawSites()
+        run.send()
+        run.checkLimit()
+        run.checkPromises()
+        // A cluster's heartbeats make the wait for retries expensive.
+        guard !run.hasDailyLimit, run.simulation.nodeCount == 1 else { return run.simulation }
+        run.simulation.run(for: firstRetry * 1.2)
+        run.simulation.internet.behaviours = [:]
+        run.simulation.settle()
+        return run.simulation
+    }
+
+    private init(seed: UInt64) {
+        random = SeededRandom(seed: seed ^ 0xd12e_c7ed)
+        limit = Limit.allCases[Int(seed % UInt64(Limit.allCases.count))]
+        hasFallback = random.chance(0.4)
+        let nodes = random.pick([1, 1, 3])
+        var direct = Upstream(name: "up1", addresses: [])
+        direct.kind = .mx
+        direct.maximumConnections = 200
+        direct.pipelining = random.chance(0.8)
+        direct.sourceAddresses = (0..<random.pick([0, 1, 2, 3])).map { "192.0.2.\($0 + 10)" }
+        let daily = Rate(Double(Self.dailyLimit), .messages, per: .days(1))
+        switch limit {
+        case .none: break
+        case .connections: direct.maximumConnections = random.pick([8, 16]) * nodes
+        case .siteConnections: direct.maximumConnectionsPerDomain = random.pick([1, 2]) * nodes
+        case .rate: direct.rates = [Rate(random.pick([5, 20]), .messages, per: .seconds(1))]
+        case .slowRate: direct.rates = [Rate(120, .messages, per: .minutes(1))]
+        case .providerRate: direct.perProvider["google"] = ProviderLimits(rates: [Rate(2, .messages, per: .seconds(1))])
+        case .providerConnections: direct.perProvider["google"] = ProviderLimits(maximumConnections: 2 * nodes)
+        case .daily: direct.rates = [daily]
+        case .warmup: direct.warmup = WarmUp(from: daily, to: daily, over: .days(30), since: nil)
+        }
+        upstream = direct
+        var configuration = Plan.configuration(upstreams: hasFallback ? 2 : 1, seed: seed)
+        configuration.upstreams[0] = direct
+        configuration.routes = [Route(upstreams: ["up1"])]
+        if hasFallback { configuration.routes[0].fallback = [["up2"]] }
+        configuration.retry = [Self.firstRetry]
+        if nodes > 1 {
+            configuration.replicas = 3
+            configuration.lease = .seconds(10)
+        }
+        simulation = Simulation(scenario: configuration, nodes: nodes, turns: 30_000_000)
+        simulation.onTransaction = { [log] in if $0.upstream == "up1" { log.begun.append($0) } }
+        simulation.onDelivery = { [log, unowned simulation] id, _, upstream in
+            log.delivered[id, default: []].append((simulation.clock, upstream))
+        }
+        simulation.onConnect = { [unowned simulation] _, _ in
+            let sites = Dictionary(grouping: simulation.links.values.filter { !$0.isKnownEnded }) {
+                $0.target?.hosts?.site
+            }
+            for case (let site?, let links) in sites where links.count > direct.maximumConnectionsPerDomain ?? 10 {
+                simulation.fail("\(links.count) connections to \(site)")
+            }
+        }
+    }
+
+    // MARK: Sites and traffic
+
+    private mutating func drawSites() {
+        addSite("google", hosts: ["aspmx.l.google.com", "alt1.aspmx.l.google.com"], [], .prompt)
+        for number in 0..<random.pick([1, 4, 12]) { addSite("good\(number)", [], .prompt) }
+        let busy = Reply(451, 4, 3, 0, "Temporary failure")
+        let throttle = Reply(450, 4, 7, 1, "Error: too much mail from 192.0.2.10")
+        var slowSites = 0
+        for number in 0..<random.pick([1, 4, 12, 24]) {
+            let name = "odd\(number)"
+            let stage = random.pick(Refusal.Stage.allCases)
+            switch random.number(0...11) {
+            case 0: addSite(name, [.dead, .dead], .byFallback)
+            case 1: addSite(name, [.neverGreets], .byFallback)
+            case 2: addSite(name, [.replies(throttle, at: .mail), .replies(throttle, at: .mail)], .byFallback)
+            case 3: addSite(name, [.replies(busy, at: stage)], .sameTry)
+            case 4: addSite(name, [.hangsUp(at: random.pick([.mail, .rcpt, .data]))], .sameTry)
+            case 5: addSite(name, [.greylists, random.pick([.greylists, .dead])], .nothing)
+            case 6 where upstream.sourceAddresses.count > 1:
+                let block = SimulatedInternet.Behaviour.blocks(
+                    source: random.pick(upstream.sourceAddresses), at: random.pick([nil, stage]))
+                addSite(name, [block, block], .sameTry)
+            case 7: addSite(name, [.limitsConnections(random.number(1...3))], .sameTry)
+            case 8: addSite(name, [.limitsRecipients(1)], .prompt)
+            // A transaction cannot be taken back, so as many slow sites as connections would delay the others.
+            case 9 where slowSites < upstream.maximumConnections / simulation.nodeCount / 8:
+                slowSites += 1
+                addSite(name, [.slow(.seconds(4))], .sameTry)
+            case 10:
+                let deferral = SimulatedInternet.Behaviour.defers(
+                    domain: "d0.\(name).example", random.pick([busy, Reply(450, 4, 7, 1, "Rate limit exceeded")]))
+                addSite(name, [deferral, deferral], .prompt)
+                promises["d0.\(name).example"] = .byFallback
+            default: addSite(name, [.replies(Reply(554, 5, 7, 1, "Your IP address is blocked"), at: nil)], .byFallback)
+            }
+        }
+    }
+
+    private mutating func addSite(
+        _ name: String, hosts: [String]? = nil, _ behaviours: [SimulatedInternet.Behaviour], _ promise: Promise
+    ) {
+        let hosts = hosts ?? ["mx1.\(name).example", "mx2.\(name).example"]
+        for (host, behaviour) in zip(hosts, behaviours) {
+            simulation.internet.behaviours[host] = behaviour
+            switch behaviour {
+            case .dead, .neverGreets: hangingSites += 1
+            default: break
+            }
+        }
+        for number in 0..<random.pick([1, 2, 6]) {
+            simulation.internet.domains["d\(number).\(name).example"] = MailHosts(hosts.map { [$0] })
+            promises["d\(number).\(name).example"] = promise
+        }
+    }
+
+    private mutating func send() {
+        simulation.run(for: .seconds(5))
+        let domains = promises.keys.sorted()
+        let interval = random.pick([Duration.milliseconds(5), .milliseconds(100), .seconds(1), .minutes(1)])
+        for _ in 0..<(interval == .minutes(1) ? 5 : 120) where simulation.violation == nil {
+            let domain = random.pick(domains)
+            let recipients = (0..<random.pick([1, 1, 1, 3])).map { "r\(simulation.nextToken)-\($0)@\(domain)" }
+            let node = random.number(0...simulation.nodeCount - 1)
+            if let id = simulation.send(to: recipients, at: node, mayStream: false) {
+                log.submitted.append((id, simulation.clock, domain, recipients.count))
+            }
+            simulation.run(for: interval)
+        }
+        let end = simulation.clock + (hasDailyLimit ? .minutes(1) : Self.firstRetry * 0.9)
+        while simulation.clock < end, simulation.violation == nil, !areKept { simulation.run(for: .seconds(1)) }
+    }
+
+    // MARK: Checks
+
+    /// The rate that applies to a domain's mail, and the transactions that count against it.
+    private func pace(of domain: String) -> (rate: Rate, begun: [Instant])? {
+        if limit == .rate || limit == .slowRate { return (upstream.rates[0], log.begun.map(\.at)) }
+        guard domain.contains(".google."), let rate = upstream.perProvider["google"]?.rates.first else { return nil }
+        let ids = Set(log.submitted.filter { $0.domain.contains(".google.") }.map(\.id))
+        return (rate, log.begun.filter { ids.contains($0.message) }.map(\.at))
+    }
+
+    private var hasDailyLimit: Bool { limit == .daily || limit == .warmup }
+
+    private var areKept: Bool {
+        log.submitted.allSatisfy {
+            promises[$0.domain] == .nothing || promises[$0.domain] == .byFallback && !hasFallback
+                || simulation.isFinished($0.id)
+        }
+    }
+
+    private func checkLimit() {
+        // A transaction on a connection that turns out to be closed uses no quota.
+        let sent = log.delivered.values.count { $0.contains { $0.upstream == "up1" } }
+        if hasDailyLimit, sent > Self.dailyLimit { fail("\(sent) messages exceed the daily limit") }
+        guard let (rate, begun) = pace(of: "d0.google.example") else { return }
+        let window = max(rate.period, .seconds(10))
+        for start in begun {
+            let count = begun.count { $0 >= start && $0 < start + window }
+            if Double(count) > rate.perSecond * window.inSeconds * 1.1 + 3 * Double(simulation.nodeCount) {
+                return fail("\(count) transactions in \(window.short) exceed the rate")
+            }
+        }
+    }
+
+    /// How long a healthy site's mail may take, apart from rates.
+    private var slack: Duration {
+        // Nodes exchange their shares of a limit by gossip.
+        let sharing = Duration.seconds(simulation.nodeCount > 1 && limit != .none ? 5 : 0)
+        // With few connections, each hanging site holds one for two seconds before it is known to be slow.
+        let reserved = upstream.maximumConnections / simulation.nodeCount / 4
+        // A daily limit is reserved on disk before it is used, ten messages at a time.
+        let reserving = Duration.seconds(hasDailyLimit ? Self.dailyLimit / 10 : 0)
+        return .seconds(3) + sharing + reserving + .seconds(2) * (hangingSites / reserved)
+    }
+
+    private func checkPromises() {
+        for message in log.submitted {
+            let deliveries = log.delivered[message.id] ?? []
+            let end = deliveries.count < message.recipients ? simulation.clock : deliveries[deliveries.count - 1].at
+            let name = "\(message.id.short) to \(message.domain)"
+            // Connections that are being opened hold some of the quota.
+            if hasDailyLimit,
+                log.begun.count(where: { $0.at <= message.at + slack }) + hangingSites * simulation.nodeCount + 20
+                    >= Self.dailyLimit
+            {
+                continue
+            }
+            switch promises[message.domain] {
+            case .prompt:
+                var allowed = slack
+                if let (rate, begun) = pace(of: message.domain) {
+                    let used = begun.count { $0 >= message.at && $0 <= end } + hangingSites * simulation.nodeCount
+                    allowed += .seconds(1.25 * Double(used) / rate.perSecond)
+                }
+                if end - message.at > allowed { fail("\(name) took \((end - message.at).short), not \(allowed.short)") }
+                if deliveries.contains(where: { $0.upstream != "up1" }) { fail("\(name) used the fallback") }
+            case .sameTry where !hasDailyLimit:
+                if deliveries.count(where: { $0.upstream == "up1" }) < message.recipients
+                    || end - message.at > Self.firstRetry * 0.9
+                {
+                    fail("\(name) did not leave directly in its first try")
+                }
+            case .byFallback where hasFallback && !hasDailyLimit:
+                if deliveries.count < message.recipients { fail("\(name) did not use the fallback") }
+            default: break
+            }
+        }
+    }
+
+    private func fail(_ text: String) {
+        simulation.fail(
+            "\(text) (\(simulation.nodeCount) nodes, limit \(limit), \(upstream.sourceAddresses.count) addresses)")
+    }
+}

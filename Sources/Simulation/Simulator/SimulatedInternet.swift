@@ -1,0 +1,97 @@
+import Node
+import Primitives
+import SMTP
+
+/// The MX hosts that direct delivery meets.
+struct SimulatedInternet {
+    enum Behaviour {
+        case ordinary, dead, neverGreets, greylists
+        case slow(Duration)
+        /// A nil stage is the greeting.
+        case replies(Reply, at: Refusal.Stage?)
+        case hangsUp(at: Refusal.Stage)
+        case blocks(source: String, at: Refusal.Stage?)
+        case limitsConnections(Int), limitsRecipients(Int)
+        /// Every recipient of one domain is deferred.
+        case defers(domain: String, Reply)
+    }
+
+    var domains: [String: MailHosts] = [:]
+    var behaviours: [String: Behaviour] = [:]
+    /// When and from where a greylisting host first saw each recipient.
+    var greylist: [[UInt8]: (source: String?, at: Instant)] = [:]
+
+    /// Unless a scenario says otherwise, each domain has two hosts of its own.
+    func hosts(of domain: String) -> MailHosts { domains[domain] ?? MailHosts([["mx1.\(domain)"], ["mx2.\(domain)"]]) }
+
+    func behaviour(of host: String?) -> Behaviour { host.flatMap { behaviours[$0] } ?? .ordinary }
+}
+
+extension Simulation {
+    func findHosts(of domain: String, by upstream: String, _ machine: Machine) {
+        let process = machine.process
+        scheduler.after(wire() + wire()) { [unowned self] in
+            machine.whenLive { [unowned self] in
+                guard machine.process == process, machine.node != nil else { return }
+                feed(machine, .hostsFound(upstream: upstream, domain: domain, .success(internet.hosts(of: domain))))
+            }
+        }
+    }
+
+    /// Picks a direct connection's host. Returns the number of dead hosts before it.
+    func chooseHost(for link: Link) -> Int {
+        guard let target = link.target else { return 0 }
+        let hosts = (target.hosts ?? internet.hosts(of: target.domain)).tiers.flatMap { $0.shuffled(using: &random) }
+        let dead = hosts.prefix { if case .dead = internet.behaviour(of: $0) { true } else { false } }.count
+        link.host = hosts.dropFirst(dead).first
+        return dead
+    }
+
+    /// Returns true if the host's behaviour has dealt with this stage.
+    func hostRefuses(at stage: Refusal.Stage?, _ link: Link) -> Bool {
+        let refusal: Reply
+        switch internet.behaviour(of: link.host) {
+        case .neverGreets:
+            link.server.phase = .silent
+            return true
+        case .slow(let delay) where stage == .eod:
+            link.lastToClient = max(link.lastToClient, clock) + delay
+            return false
+        case .hangsUp(let at) where at == stage:
+            hangUp(link)
+            return true
+        case .replies(let reply, at: stage): refusal = reply
+        case .blocks(let source, at: stage) where source == link.source:
+            refusal = Reply(554, 5, 7, 1, "Client host [\(source)] blocked using zen.spamhaus.org")
+        case .limitsConnections(let limit)
+        where stage == nil && links.values.count(where: { $0.isPeer(of: link) }) >= limit:
+            refusal = Reply(421, 4, 7, 0, "Too many connections from your address")
+        default: return false
+        }
+        reply(refusal, link)
+        if stage == nil || refusal.code == 421 { hangUp(link) }
+        return true
+    }
+
+    func hostRefuses(_ recipient: [UInt8], _ link: Link) -> Bool {
+        switch internet.behaviour(of: link.host) {
+        case .defers(let domain, let refusal) where text(recipient).hasSuffix("@" + domain):
+            reply(refusal, link)
+        case .greylists:
+            let first = internet.greylist[recipient] ?? (link.source, clock)
+            internet.greylist[recipient] = first
+            if first.source != link.source { fail("greylisted mail to \(text(recipient)) has changed its address") }
+            guard clock - first.at < .seconds(20) else { return false }
+            reply(Reply(450, 4, 2, 0, "Greylisted, please come back later"), link)
+        default: return false
+        }
+        return true
+    }
+}
+
+extension Link {
+    /// Whether this is another session between the same two addresses.
+    fileprivate func isPeer(of other: Link) -> Bool {
+        isReady && host == other.host && source == other.source && machine === other.machine
+    }
+}

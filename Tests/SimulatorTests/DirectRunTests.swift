@@ -1,0 +1,18 @@
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+@Suite("direct delivery in a cluster", .timeLimited, .fullOnly)
+struct DirectRunTests {
+    @Test("three nodes together keep to a site's connection limit", arguments: [21, 119])
+    func siteLimit(seed: UInt64) { #expect(DirectRun.run(seed: seed).violation == nil) }
+
+    @Test(
+        "an idle node's small share of a rate neither postpones its mail nor moves it to the fallback",
+        arguments: [40, 157, 275])
+    func idleShare(seed: UInt64) { #expect(DirectRun.run(seed: seed).violation == nil) }
+
+    @Test("greylisted mail keeps its address when it is handed over on its way to another MX host")
+    func greylistedHandover() { #expect(DirectRun.run(seed: 121).violation == nil) }
+}

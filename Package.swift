@@ -286,7 +286,7 @@ let testTargets: [Target] = [
         "BatonTests",
         """
         baton Commands CommandSupport ListFiles LoadGenerator Sendmail DNS EventLoop HTTP Relay SMTP Primitives
-        QueueControl Backup ClusterStatus AdminTypes Admin SenderDomains
+        QueueControl Backup ClusterStatus AdminTypes Admin SenderDomains Feedback
         """),
 ]
 

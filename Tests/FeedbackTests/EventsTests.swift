@@ -14,7 +14,7 @@ struct EventsTests {
     private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
     private func events(_ reading: EventsReading) throws -> [ReportedEvent] {
-        guard case .events(let events, _) = reading else {
+        guard case .events(let events, _, _) = reading else {
             Issue.record("\(reading)")
             return []
         }
@@ -37,7 +37,7 @@ struct EventsTests {
     @Test("SES: a bounce names message, recipient and reply")
     func sesBounce() throws {
         let event = try #require(try ses(EventSamples.sesBounce).first)
-        #expect(event.kind == .bounced && event.isHardBounce)
+        #expect(event.kind == .bounced && event.cause == .address)
         #expect(event.recipient == "ann@example.com")
         #expect(event.remoteID == remote)
         #expect(event.messageID == "<8f1c@shop.example>")
@@ -155,7 +155,7 @@ struct EventsTests {
             let key = try #require(PublicKey.publicKey(text: bytes(key)))
             let found = try events(SendGridEvents.read(sendGrid(EventSamples.sendGrid), key: key))
             #expect(found.map(\.kind) == [.deferred, .delivered, .bounced, .bounced, .complained])
-            #expect(!found.contains { $0.isHardBounce }, "a block is no hard bounce")
+            #expect(!found.contains { $0.cause == .address }, "a block is no hard bounce")
             #expect(found.map(\.eventID) == ["sgev-1", "sgev-2", "sgev-3", "sgev-4", "sgev-5"])
             #expect((found[0].code, found[0].enhanced) == (421, EnhancedCode(4, 7, 0)))
             #expect(found[0].remoteID == "14c5d75ce93.dfd.64b469")
@@ -192,7 +192,7 @@ struct EventsTests {
     @Test("Mailgun: failures, permanent and temporary, deliveries and complaints")
     func mailgun() throws {
         let failed = try #require(try events(mailgun(EventSamples.mailgunFailed)).first)
-        #expect(failed.isHardBounce)
+        #expect(failed.cause == .address)
         #expect((failed.kind, failed.code, failed.enhanced) == (.bounced, 550, EnhancedCode(5, 1, 1)))
         #expect(
             (failed.messageID, failed.recipient, failed.remoteHost) == (
@@ -220,6 +220,28 @@ struct EventsTests {
                 continue
             }
         }
+    }
+
+    // MARK: Resend
+
+    @Test(
+        "Resend: the signature in Svix's documentation is valid, also beside another, but not for long or with changes")
+    func resendSignature() throws {
+        let key = try #require(ResendEvents.key(in: bytes("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw")))
+        let valid = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
+        func isForged(_ signature: String, body: String = #"{"test": 2432232314}"#, age: Duration = .zero) -> Bool {
+            let headers = [
+                ("svix-id", "msg_p5jXN8AQM9LWM0D4loKWxJek"), ("svix-timestamp", "1614265330"),
+                ("Svix-Signature", signature),
+            ]
+            let reading = ResendEvents.read(
+                EventRequest(headers: headers, body: bytes(body)), key: key,
+                at: WallTime(milliseconds: 1_614_265_330_000) + age)
+            return if case .forged = reading { true } else { false }
+        }
+        #expect(!isForged(valid) && !isForged("v1,AAAA " + valid))
+        #expect(isForged("") && isForged("v1,AAAA") && isForged(valid, body: "{}") && isForged(valid, age: .days(2)))
+        #expect(["re_123", "whsec_", "whsec_!"].allSatisfy { ResendEvents.key(in: bytes($0)) == nil })
     }
 
     // MARK: Postmark
@@ -250,7 +272,7 @@ struct EventsTests {
         let bounce = try #require(try events(postmark(EventSamples.postmarkBounce, basic)).first)
         #expect((bounce.kind, bounce.code, bounce.enhanced) == (.bounced, 550, EnhancedCode(5, 1, 1)))
         #expect(bounce.remoteID == "883953f4-6105-42a2-a16a-77a8eac79483")
-        #expect(bounce.recipient == "john@example.com" && bounce.isHardBounce)
+        #expect(bounce.recipient == "john@example.com" && bounce.cause == .address)
         #expect(bounce.at?.rfc3339 == "2026-11-30T12:09:10.000Z")
         #expect(try events(postmark(EventSamples.postmarkDelivery, basic)).map(\.kind) == [.delivered])
         #expect(try events(postmark(EventSamples.postmarkComplaint, basic)).map(\.kind) == [.complained])
@@ -344,7 +366,7 @@ struct EventsTests {
             }
             let request = EventRequest(headers: [("authorization", "Bearer s")], body: bytes)
             _ = MailgunEvents.read(request, secret: self.bytes("mailgun-signing-key"), at: now)
-            if case .events(let found, _) = PostmarkEvents.read(request, secret: self.bytes("s")) {
+            if case .events(let found, _, _) = PostmarkEvents.read(request, secret: self.bytes("s")) {
                 #expect(found.count <= 1)
             }
         }

@@ -9,13 +9,17 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
+import uuid
 
+from event_shapes import SHAPES, Event
 from stage import until
 from support import Upstream, certificate, write_file
 
 SECRET = "the secret of the test upstream"
 TOPIC = "arn:aws:sns:eu-west-1:123456789012:events"
-FORMS = ("plain", "ses", "sendgrid", "mailgun", "postmark")
+FORMS = tuple(SHAPES)
+BOUNCES = {"ses": "Bounce/Transient/General", "sendgrid": "bounce/blocked", "mailgun": "failed/permanent/espblock",
+           "postmark": "Bounce/Blocked", "resend": "email.bounced/Transient/General"}
 
 
 def openssl(*words, data=b""):
@@ -35,7 +39,8 @@ class Provider(Upstream):
             public = openssl("ec", "-pubout", "-in", self.key).decode()
             self.feedback["publicKeyFile"] = write_file(stage, f"{name}.pub", public)
         else:
-            self.feedback["secretFile"] = write_file(stage, f"{name}.secret", SECRET)
+            secret = f"whsec_{base64.b64encode(SECRET.encode()).decode()}" if form == "resend" else SECRET
+            self.feedback["secretFile"] = write_file(stage, f"{name}.secret", secret)
 
     def settings(self):
         return {"name": self.name, "address": [f"127.0.0.1:{self.port}"], "tls": "off", "feedback": self.feedback}
@@ -43,10 +48,10 @@ class Provider(Upstream):
     def answer(self, session, step, _):
         if step != ".":
             return None
-        remote_id = os.urandom(11).hex().upper()
+        remote_id = str(uuid.uuid4()) if self.form == "resend" else os.urandom(11).hex().upper()
         for recipient in session.recipients:
             self.accepted[recipient] = (remote_id, email.message_from_bytes(session.content))
-        return f"250 Ok {remote_id}" if self.form == "ses" else f"250 Ok: queued as {remote_id}"
+        return {"ses": "250 Ok ", "resend": "250 "}.get(self.form, "250 Ok: queued as ") + remote_id
 
     def recipients(self):
         return sorted(recipient for mail in self.mail for recipient in mail.recipients)
@@ -56,14 +61,11 @@ class Provider(Upstream):
         return until(self.request(node, recipient, kind, reply), f"the report on {recipient} is acknowledged")
 
     def request(self, node, recipient, kind, reply):
-        """A function that posts the event, and returns None for 503. Only the plain form has all kinds."""
+        """A function that posts the event, and returns None for 503. `kind` is "bounced" or an event's name."""
         remote_id, message = until(lambda: self.accepted.get(recipient), f"{self.name} gets mail for {recipient}")
-        body = json.dumps(self.event(recipient, kind, reply, remote_id, message)).encode()
-        headers = {"Authorization": f"Bearer {SECRET}", "Content-Type": "application/json"}
-        if self.form == "sendgrid":
-            stamp = str(int(time.time()))
-            headers["X-Twilio-Email-Event-Webhook-Timestamp"] = stamp
-            headers["X-Twilio-Email-Event-Webhook-Signature"] = self.sign(stamp.encode() + body)
+        name = BOUNCES.get(self.form, kind) if kind == "bounced" else kind
+        body = json.dumps(self.wrap(SHAPES[self.form](Event(name, recipient, reply, remote_id, message)))).encode()
+        headers = {"Content-Type": "application/json", **self.credentials(body)}
         url = f"http://{node.configuration['feedback']['listen']}/feedback/{self.name}"
 
         def post():
@@ -80,29 +82,30 @@ class Provider(Upstream):
     def sign(self, data):
         return base64.b64encode(openssl("dgst", "-sha256", "-sign", self.key, data=data)).decode()
 
-    def event(self, recipient, kind, reply, remote_id, message):
-        event_id, status, now = os.urandom(8).hex(), reply.split()[1], int(time.time())
+    def credentials(self, body):
+        event_id, now = os.urandom(8).hex(), str(int(time.time()))
         match self.form:
             case "sendgrid":
-                return [{"event": "bounce", "type": "blocked", "email": recipient, "reason": reply, "status": status,
-                         "sg_event_id": event_id, "sg_message_id": f"{remote_id}.recvd-1-0", "timestamp": now}]
-            case "postmark":
-                return {"RecordType": "Bounce", "Type": "Blocked", "Email": recipient, "Details": f"smtp;{reply}",
-                        "ID": event_id, "MessageID": "x", "Metadata": {"baton-id": message["X-PM-Metadata-baton-id"]}}
+                return {"X-Twilio-Email-Event-Webhook-Timestamp": now,
+                        "X-Twilio-Email-Event-Webhook-Signature": self.sign(now.encode() + body)}
+            case "resend":
+                code = base64.b64encode(hmac.digest(SECRET.encode(), f"{event_id}.{now}.".encode() + body, "sha256"))
+                return {"svix-id": event_id, "svix-timestamp": now, "svix-signature": f"v1,{code.decode()}"}
+            case _:
+                return {"Authorization": f"Bearer {SECRET}"}
+
+    def wrap(self, event):
+        """Adds the signature, for providers that have it in the body."""
+        event_id, now = os.urandom(8).hex(), str(int(time.time()))
+        match self.form:
             case "mailgun":
                 signature = hmac.new(SECRET.encode(), f"{now}{event_id}".encode(), "sha256").hexdigest()
-                return {"signature": {"timestamp": str(now), "token": event_id, "signature": signature}, "event-data": {
-                    "event": "failed", "severity": "permanent", "reason": "espblock", "recipient": recipient,
-                    "id": event_id, "delivery-status": {"code": int(reply[:3]), "message": reply[4:]},
-                    "user-variables": json.loads(message["X-Mailgun-Variables"])}}
+                return {"signature": {"timestamp": now, "token": event_id, "signature": signature}, "event-data": event}
             case "ses":
-                bounced = [{"emailAddress": recipient, "status": status, "diagnosticCode": f"smtp; {reply}"}]
-                event = {"eventType": "Bounce", "mail": {"messageId": remote_id}, "bounce": {
-                    "bounceType": "Transient", "bounceSubType": "General", "bouncedRecipients": bounced}}
                 fields = {"Message": json.dumps(event), "MessageId": event_id,
                           "Timestamp": time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime()), "TopicArn": TOPIC,
                           "Type": "Notification"}
                 signed = "".join(f"{name}\n{value}\n" for name, value in fields.items())
                 return fields | {"SignatureVersion": "2", "Signature": self.sign(signed.encode())}
             case _:
-                return [{"event": kind, "remoteId": remote_id, "recipient": recipient, "reason": reply}]
+                return event

@@ -29,8 +29,7 @@ package struct Contact: Hashable, Sendable {
     package private(set) var attributes: [Attribute] = []
 
     package init(address: String, added: WallTime) throws(ContactError) {
-        // Text that was copied from a web page may have invisible characters around it.
-        let address = address.trimmingScalars { !$0.isASCII && $0.properties.isDefaultIgnorableCodePoint }
+        let address = address.withoutInvisibles
         guard let parsed = try? Address(path: address.utf8), parsed.hasDomain else {
             throw ContactError(
                 address.isEmpty ? "the address is missing" : "\(address.prefix(300)) is not a valid address")
@@ -84,7 +83,16 @@ package struct Contact: Hashable, Sendable {
     /// The id under which an address is stored in the lists of one API key. It is a hash, because the store keeps the keys of
     /// removed entries, and would otherwise retain the addresses of deleted contacts.
     package static func id(of address: String, key: String) -> String {
-        Base64.encodeForURL(Array(SHA256.hash(Array("\(key)\t\(asciiSpelling(of: address))".utf8)).prefix(11)))
+        id(spelled: canonicalAddress(address), key: key)
+    }
+
+    /// The id, and the one that releases up to 0.3.0 gave to a spelling with invisible characters.
+    package static func ids(of address: String, key: String) -> [String] {
+        Set([canonicalAddress(address), asciiSpelling(of: address)]).map { id(spelled: $0, key: key) }
+    }
+
+    private static func id(spelled spelling: String, key: String) -> String {
+        Base64.encodeForURL(Array(SHA256.hash(Array("\(key)\t\(spelling)".utf8)).prefix(11)))
     }
 
     /// The stored form: the address, `added`, and then each attribute's name and value. `FilterMatcher` reads it too.

@@ -19,8 +19,8 @@ package struct FeedbackRecord: Hashable, Sendable {
     package var eventID: String
     /// How the report arrived: `event` for HTTP, `report` for mail.
     package var source: String
-    /// The upstream classified the bounce as hard, and has stopped sending to the address.
-    package var isHardBounce = false
+    /// What the provider's type says about a failure or delay; nil if the report has no such type.
+    package var cause: ReportedCause?
     /// The message was resent to this recipient through another upstream, so the report counts only against `upstream`.
     package var isSuperseded = false
 
@@ -42,7 +42,7 @@ package struct FeedbackRecord: Hashable, Sendable {
         remoteHost = event.remoteHost
         eventID = event.eventID
         self.source = source
-        isHardBounce = event.isHardBounce
+        cause = event.cause
     }
 
     // MARK: Decoding the feedback files that earlier releases wrote

@@ -30,33 +30,26 @@ package enum MailgunEvents {
             return .forged("the signature's timestamp \(timestamp) is too old or in the future")
         }
         guard let event = json["event-data"] else { return .malformed("expected event-data") }
-        let kind: FeedbackKind
-        switch event["event"].string {
-        case "delivered": kind = .delivered
-        case "failed": kind = event["severity"].string == "temporary" ? .deferred : .bounced
-        case "rejected": kind = .bounced
-        case "complained": kind = .complained
-        default: return .events([], others: 1)
-        }
-        var report = ReportedEvent(kind, recipient: event["recipient"].string)
+        var report = ReportedEvent(recipient: event["recipient"].string)
         let status = event["delivery-status"]
         let words = status?["message"].string ?? ""
         report.set(
             reply: words.isEmpty ? status?["description"].string ?? "" : words,
             status: status?["enhanced-code"].string ?? "")
-        // Codes from 600 on are Mailgun's own, not SMTP reply codes.
-        if report.code == nil, let code = status?["code"]?.double.flatMap({ Int(exactly: $0) }),
-            (200..<600).contains(code)
-        {
-            report.code = code
+        if report.code == nil, let code = status?["code"]?.double.flatMap({ Int(exactly: $0) }), code >= 200 {
+            let isMailgunsOwn = code >= 600 || code == 498 || code == 499
+            if isMailgunsOwn { report.enhanced = nil } else { report.code = code }
         }
-        if report.text.isEmpty { report.text = event["reject"]?["reason"].string ?? event["reason"].string }
-        report.isHardBounce = kind == .bounced && event["reason"].string == "bounce"
+        if report.text.isEmpty, report.code == nil {
+            report.text = event["reject"]?["reason"].string ?? event["reason"].string
+        }
         report.remoteHost = status?["mx-host"].string ?? ""
         report.messageID = ReportedEvent.bracketed(event["message"]?["headers"]?["message-id"].string ?? "")
         report.sentID = ULID(text: event["user-variables"]?[key].string ?? "").map(MessageID.init)
         report.eventID = event["id"].string
         report.at = WallTime(seconds: event["timestamp"]?.double)
-        return .events([report], others: 0)
+        let type = event["event"].string
+        let subtypes = type == "failed" ? [event["severity"].string, event["reason"].string] : []
+        return EventTable.mailgun.read([([type] + subtypes, report)])
     }
 }

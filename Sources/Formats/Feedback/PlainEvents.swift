@@ -4,7 +4,8 @@ internal import SMTP
 /// Reads Baton's own event format, which an adapter can send for an upstream without a supported format. It is a list
 /// of `{event, messageId | remoteId | sender, recipient, reason, at}`, optionally with `id`, `status` and `remoteHost`.
 ///
-/// `event` is `delivered`, `deferred`, `bounced` or `complained`. `reason` is an SMTP reply, with or without its codes.
+/// `event` is `delivered`, `deferred`, `bounced`, `complained` or `unsubscribed`. `reason` is an SMTP reply, with or
+/// without its codes.
 /// `sender` is the tagged envelope sender that the upstream saw, and `at` is an RFC 3339 time.
 package enum PlainEvents {
     package static func read(

@@ -14,31 +14,31 @@ package enum PostmarkEvents {
             return .forged("expected the secret from secretFile, as user:password in the webhook URL or in a header")
         }
         guard let event = JSON(parsing: request.body) else { return .malformed("expected JSON") }
-        let kind: FeedbackKind
-        switch event["RecordType"].string {
-        case "Delivery": kind = .delivered
-        case "SpamComplaint": kind = .complained
-        case "Bounce":
-            switch event["Type"].string {
-            case "SpamComplaint": kind = .complained
-            case "Transient", "DnsError": kind = .deferred
-            case "AutoResponder", "AddressChange", "Subscribe", "Unsubscribe", "ChallengeVerification", "OpenRelayTest":
-                return .events([], others: 1)
-            default: kind = .bounced
-            }
-        case "": return .malformed("expected RecordType")
-        default: return .events([], others: 1)
-        }
+        guard !event["RecordType"].string.isEmpty else { return .malformed("expected RecordType") }
         let recipient = event["Recipient"].string.isEmpty ? event["Email"].string : event["Recipient"].string
-        var report = ReportedEvent(kind, recipient: recipient)
+        var report = ReportedEvent(recipient: recipient)
         let details = event["Details"].string
         report.set(reply: details.isEmpty ? event["Description"].string : details)
-        report.isHardBounce = event["Type"].string == "HardBounce"
         report.remoteID = event["MessageID"].string
         report.sentID = ULID(text: event["Metadata"]?[key].string ?? "").map(MessageID.init)
         report.eventID = event["ID"].string
-        report.at = ["DeliveredAt", "BouncedAt"].lazy.compactMap { WallTime(timestamp: event[$0].string) }.first
-        return .events([report], others: 0)
+        report.at =
+            ["DeliveredAt", "BouncedAt", "ChangedAt"].lazy.compactMap { WallTime(timestamp: event[$0].string) }.first
+        return EventTable.postmark.read([([event["RecordType"].string] + subtypes(of: event), report)])
+    }
+
+    private static func subtypes(of event: JSON) -> [String] {
+        switch (event["RecordType"].string, event["SuppressSending"]) {
+        case ("Bounce", _) where event["Type"].string == "SMTPApiError":
+            // The API's error code appears only in the text, as in `ErrorCode: '406', Message: …`.
+            let text = ["Details", "Content"].map { event[$0].string.truncated(toBytes: ReportedEvent.textLimit) }
+                .joined()
+            let rest = text.split(bytes: "ErrorCode: '", omittingEmptySubsequences: false).dropFirst().first ?? ""
+            return ["SMTPApiError", String(rest.prefix(while: \.isNumber))]
+        case ("Bounce", _): return [event["Type"].string]
+        case ("SubscriptionChange", .flag(true)?): return [event["SuppressionReason"].string]
+        default: return []
+        }
     }
 }
 

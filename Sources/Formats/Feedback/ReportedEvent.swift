@@ -33,8 +33,8 @@ package struct ReportedEvent: Hashable, Sendable {
     package var remoteHost = "" { didSet { remoteHost = remoteHost.truncated(toBytes: ReportedEvent.nameLimit) } }
     /// The event is recorded but not acted on (no suppression), because its recipient or its meaning is uncertain.
     package var isOnlyRecorded = false
-    /// The upstream classified the bounce as hard, and has stopped sending to the address.
-    package var isHardBounce = false
+    /// What the provider's type says about a failure or delay; nil if the report has no such type.
+    package var cause: ReportedCause?
 
     /// Whether this is a bounce for a transaction with several recipients that does not say which of them failed.
     package var isUnattributed: Bool { kind == .bounced && recipient.isEmpty && tag != nil && tag?.recipient == nil }
@@ -51,7 +51,7 @@ package struct ReportedEvent: Hashable, Sendable {
     /// Sets the codes and the text from a quoted reply, which may lack codes, and from a separate enhanced status code.
     mutating func set(reply: String, status: String = "") {
         var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.textLimit))[...]
-        if words.starts(with: Array("smtp;".utf8)) { words = words.dropFirst(5) }
+        if words.prefix(5).map(lower) == Array("smtp;".utf8) { words = words.dropFirst(5) }
         enhanced = EnhancedCode(leading: Array(status.utf8))
         if let spoken = SpokenReply(words) {
             code = spoken.code
@@ -64,6 +64,11 @@ package struct ReportedEvent: Hashable, Sendable {
         text = String(decoding: words, as: UTF8.self)
     }
 
+    /// The address in `Name <address>`, or else the whole text.
+    static func address(in mailbox: String) -> String {
+        mailbox.split(atLast: "<")?.after.removing(suffix: ">") ?? mailbox
+    }
+
     /// Adds the angle brackets that a Message-ID has in the header, if they are missing.
     static func bracketed(_ messageID: String) -> String {
         messageID.isEmpty || messageID.hasPrefix(bytes: "<")
@@ -73,8 +78,9 @@ package struct ReportedEvent: Hashable, Sendable {
 
 /// The result of reading an upstream's webhook request.
 package enum EventsReading: Hashable, Sendable {
-    /// The delivery events, and the number of other events, such as opens and clicks.
-    case events([ReportedEvent], others: Int)
+    /// The delivery events, and the number of other events, such as opens and clicks. `unknown` has the types that the
+    /// provider's table lacks.
+    case events([ReportedEvent], others: Int, unknown: [String] = [])
     /// The signature or the secret is missing or wrong.
     case forged(String)
     /// The request is not in the expected format.

@@ -13,86 +13,71 @@ package enum SESEvents {
                     + "off and that the topic receives SES events")
         }
         let type = event["eventType"].string.isEmpty ? event["notificationType"].string : event["eventType"].string
-        var found: [ReportedEvent] = []
-        switch type {
-        case "Bounce":
-            let bounce = event["bounce"]
-            let (kind, subtype) = (bounce?["bounceType"].string ?? "", bounce?["bounceSubType"].string ?? "")
-            let time = WallTime(timestamp: bounce?["timestamp"].string ?? "")
-            for one in bounce?["bouncedRecipients"].elements ?? [] {
-                var report = ReportedEvent(.bounced, recipient: one["emailAddress"].string)
-                report.set(reply: one["diagnosticCode"].string, status: one["status"].string)
-                // The other permanent subtypes mean that SES attempted no delivery, because of its own suppression lists.
-                report.isHardBounce = kind == "Permanent" && ["General", "NoEmail"].contains(subtype)
-                if report.text.isEmpty {
-                    report.text = "\(kind) bounce: \(subtype)"
-                    // A transient bounce without a code is often an out-of-office reply, so the message arrived.
-                    if kind == "Transient", report.code == nil {
-                        (report.kind, report.isOnlyRecorded) = (.deferred, true)
-                    }
-                }
-                report.at = time
-                found.append(report)
-            }
-        case "Complaint":
-            let complaint = event["complaint"]
-            let recipients = complaint?["complainedRecipients"].elements ?? []
-            let feedbackType = complaint?["complaintFeedbackType"].string ?? ""
-            guard ReceivedReport.isComplaint(feedbackType: feedbackType) else { return .events([], others: 1) }
-            let time = WallTime(timestamp: complaint?["timestamp"].string ?? "")
-            for one in recipients {
-                var report = ReportedEvent(.complained, recipient: one["emailAddress"].string)
-                report.text = feedbackType
-                // Mailbox providers hide who complained, so SES lists every recipient who might have.
-                if recipients.count > 1 {
-                    report.isOnlyRecorded = true
-                    report.text = "one of \(recipients.count) recipients: \(report.text)"
-                }
-                report.at = time
-                found.append(report)
-            }
-        case "Delivery":
-            let delivery = event["delivery"]
-            let reply = delivery?["smtpResponse"].string ?? ""
-            let time = WallTime(timestamp: delivery?["timestamp"].string ?? "")
-            for one in delivery?["recipients"].elements ?? [] {
-                var report = ReportedEvent(.delivered, recipient: one.string)
-                report.set(reply: reply)
-                report.at = time
-                found.append(report)
-            }
-        case "DeliveryDelay":
-            let delay = event["deliveryDelay"]
-            let delayType = delay?["delayType"].string ?? ""
-            let time = WallTime(timestamp: delay?["timestamp"].string ?? "")
-            for one in delay?["delayedRecipients"].elements ?? [] {
-                var report = ReportedEvent(.deferred, recipient: one["emailAddress"].string)
-                report.set(reply: one["diagnosticCode"].string, status: one["status"].string)
-                if report.text.isEmpty { report.text = delayType }
-                report.at = time
-                found.append(report)
-            }
-        case "Reject":
-            // SES rejected the message because it found a virus, so no recipient got it.
-            let reason = event["reject"]?["reason"].string ?? ""
-            for one in event["mail"]?["destination"].elements ?? [] {
-                var report = ReportedEvent(.bounced, recipient: one.string)
-                report.text = "rejected by SES: \(reason)"
-                found.append(report)
-            }
-        case "": return .malformed("the notification is not an SES event")
-        default: return .events([], others: 1)
-        }
-        guard found.count <= EventsReading.maximumEvents else { return .malformed("too many recipients") }
-        let mail = event["mail"]
+        guard !type.isEmpty else { return .malformed("the notification is not an SES event") }
+        let (mail, details) = (event["mail"], event[type.prefix(1).lowercased() + type.dropFirst()])
+        let path = [type] + subtypes(of: type, details)
         let header = mail?["headers"].elements.first { $0["name"].string.lowercased() == "message-id" }
         let remoteID = mail?["messageId"].string ?? ""
         let messageID = ReportedEvent.bracketed(header?["value"].string ?? "")
+        let time = WallTime(timestamp: details?["timestamp"].string ?? "")
+        var found = reports(of: path, details, to: mail?["destination"].elements ?? [])
         for index in found.indices {
-            found[index].remoteID = remoteID
-            found[index].messageID = messageID
+            (found[index].remoteID, found[index].messageID, found[index].at) = (remoteID, messageID, time)
             found[index].eventID = "\(message.id) \(index)"
         }
-        return .events(found, others: 0)
+        return EventTable.ses.read(found.map { (path, $0) })
+    }
+
+    private static func subtypes(of type: String, _ details: JSON?) -> [String] {
+        func text(_ name: String) -> String { details?[name].string ?? "" }
+        switch type {
+        case "Bounce": return [text("bounceType"), text("bounceSubType")]
+        case "DeliveryDelay": return [text("delayType")]
+        case "Complaint":
+            return [text("complaintSubType").isEmpty ? text("complaintFeedbackType") : text("complaintSubType")]
+        case "Subscription":
+            let (old, new) = (optOuts(details?["oldTopicPreferences"]), optOuts(details?["newTopicPreferences"]))
+            return [old.contains("*") && !new.contains("*") || new.isSubset(of: old) ? "OptIn" : "OptOut"]
+        default: return []
+        }
+    }
+
+    /// The topics that a contact has left, and `*` for all.
+    private static func optOuts(_ preferences: JSON?) -> Set<String> {
+        let topics = preferences?["topicSubscriptionStatus"].elements ?? []
+        var left = Set(topics.filter { $0["subscriptionStatus"].string == "OptOut" }.map { $0["topicName"].string })
+        if case .flag(true)? = preferences?["unsubscribeAll"] { left.insert("*") }
+        return left
+    }
+
+    private static func reports(of path: [String], _ details: JSON?, to destination: [JSON]) -> [ReportedEvent] {
+        func list(_ name: String) -> [JSON] { details?[name].elements ?? [] }
+        func reports(_ recipients: [JSON], _ text: String, isOneOfThem: Bool = false) -> [ReportedEvent] {
+            recipients.map { one in
+                var report = ReportedEvent(
+                    recipient: ReportedEvent.address(in: one["emailAddress"]?.string ?? one.string))
+                report.set(reply: one["diagnosticCode"].string, status: one["status"].string)
+                if report.text.isEmpty, report.code == nil, report.enhanced == nil { report.set(reply: text) }
+                if isOneOfThem, recipients.count > 1 {
+                    (report.isOnlyRecorded, report.text) = (
+                        true, "one of \(recipients.count) recipients: \(report.text)"
+                    )
+                }
+                return report
+            }
+        }
+        switch path[0] {
+        case "Delivery": return reports(list("recipients"), details?["smtpResponse"].string ?? "")
+        case "DeliveryDelay": return reports(list("delayedRecipients"), path[1])
+        case "Bounce": return reports(list("bouncedRecipients"), "\(path[1]) bounce: \(path[2])")
+        case "Complaint":
+            // Mailbox providers hide who complained, so SES lists every recipient who might have.
+            let isNew = details?["complaintSubType"].string.isEmpty ?? true
+            return reports(list("complainedRecipients"), path[1], isOneOfThem: isNew)
+        case "Subscription": return reports(destination, "", isOneOfThem: true)
+        case "Reject", "Rendering Failure":
+            return reports(destination, "rejected by SES: \(details?["reason"]?.string ?? path[0])")
+        default: return [ReportedEvent(recipient: "")]
+        }
     }
 }

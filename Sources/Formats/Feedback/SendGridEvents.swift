@@ -3,6 +3,9 @@ internal import SMTP
 
 /// Reads SendGrid's signed event webhook (ECDSA P-256 over the timestamp header and the body).
 package enum SendGridEvents {
+    /// One of the fixed reasons that SendGrid gives in brackets when it defers mail by itself.
+    static let throttling = "IPs were throttled by recipient server"
+
     package static func read(_ request: EventRequest, key: PublicKey) -> EventsReading {
         guard let given = request.header("x-twilio-email-event-webhook-signature"),
             let timestamp = request.header("x-twilio-email-event-webhook-timestamp"),
@@ -12,29 +15,30 @@ package enum SendGridEvents {
         guard case .list(let items)? = JSON(parsing: request.body) else {
             return .malformed("expected a list of events")
         }
-        guard items.count <= EventsReading.maximumEvents else { return .malformed("too many events") }
-        var found: [ReportedEvent] = []
-        for item in items {
-            let kind: FeedbackKind
-            switch item["event"].string {
-            case "delivered": kind = .delivered
-            case "deferred": kind = .deferred
-            case "bounce", "dropped": kind = .bounced
-            case "spamreport": kind = .complained
-            default: continue
-            }
-            var report = ReportedEvent(kind, recipient: item["email"].string)
-            let words = item["reason"].string.isEmpty ? item["response"].string : item["reason"].string
-            report.set(reply: words, status: item["status"].string)
-            // SendGrid's other bounce types, "blocked" and "expired", are not hard bounces.
-            report.isHardBounce = item["event"].string == "bounce" && item["type"].string == "bounce"
-            report.at = WallTime(seconds: item["timestamp"]?.double)
-            report.eventID = item["sg_event_id"].string
-            report.remoteID = remoteID(item["sg_message_id"].string)
-            report.messageID = ReportedEvent.bracketed(item["smtp-id"].string)
-            found.append(report)
+        return EventTable.sendGrid.read(items.map { ([$0["event"].string, subtype(of: $0)], report($0)) })
+    }
+
+    private static func subtype(of item: JSON) -> String {
+        switch item["event"].string {
+        case "bounce": item["type"].string
+        case "dropped": item["reason"].string
+        case "deferred" where words(of: item).contains(bytes: throttling): throttling
+        default: ""
         }
-        return .events(found, others: items.count - found.count)
+    }
+
+    private static func words(of item: JSON) -> String {
+        item["reason"].string.isEmpty ? item["response"].string : item["reason"].string
+    }
+
+    private static func report(_ item: JSON) -> ReportedEvent {
+        var report = ReportedEvent(recipient: item["email"].string)
+        report.set(reply: words(of: item), status: item["status"].string)
+        report.at = WallTime(seconds: item["timestamp"]?.double)
+        report.eventID = item["sg_event_id"].string
+        report.remoteID = remoteID(item["sg_message_id"].string)
+        report.messageID = ReportedEvent.bracketed(item["smtp-id"].string)
+        return report
     }
 
     /// Strips the server names from the end of `sg_message_id`, which leaves the id that SendGrid gave in its `250` reply.

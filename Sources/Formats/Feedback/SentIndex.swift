@@ -1,9 +1,10 @@
 package import Primitives
+internal import SMTP
 
 /// An index of the deliveries of the last seven days to upstreams that send reports, by the identifiers that a report
 /// may use.
 ///
-/// It keeps only hashes, each of an identifier together with the recipient, since a report is about one recipient.
+/// It keeps hashes, each of an identifier together with the recipient, since a report is about one recipient.
 /// Everything else about a message is read from its journal or the history. A delivery takes about 150 bytes; beyond
 /// the limit, the oldest are dropped.
 package struct SentIndex: Sendable {
@@ -14,6 +15,8 @@ package struct SentIndex: Sendable {
         case message(MessageID)
         /// The message and the recipient's index, from a tagged sender.
         case index(MessageID, Int)
+        /// The upstream's id for a transaction with one recipient, whom its reports need not name.
+        case transaction(String, upstream: String)
     }
 
     package struct Sent: Hashable, Sendable {
@@ -28,6 +31,8 @@ package struct SentIndex: Sendable {
         package var user: String
         /// The address of the submitting client, with or without its port. It is kept only if there is no user.
         package var client = ""
+        /// The recipient as it was submitted, if a report may spell it otherwise or omit it.
+        package var spelling: [UInt8]?
 
         package init(
             message: MessageID, journal: JournalID?, recipient: Int, at: WallTime, isOwn: Bool, user: String = ""
@@ -62,6 +67,7 @@ package struct SentIndex: Sendable {
     /// The number of the oldest entry. The entries are numbered consecutively.
     private var first: UInt32 = 0
     private var entryNumbers: [Int: UInt32] = [:]
+    private var spellings: [UInt32: [UInt8]] = [:]
     private var users = [""]
     private var userIndices: [String: UInt16] = ["": 0]
 
@@ -78,7 +84,9 @@ package struct SentIndex: Sendable {
             let hash = SentIndex.hash(name, address)
             hashes[position] = hash
             entryNumbers[hash] = number
+            if case .transaction = name { spellings[number] = Array(address) }
         }
+        if address.contains(where: { $0 >= 0x80 }) { spellings[number] = Array(address) }
         entries.append(
             Entry(
                 message: sent.message.ulid, journal: sent.journal?.ulid ?? .zero, milliseconds: sent.at.milliseconds,
@@ -99,6 +107,7 @@ package struct SentIndex: Sendable {
             recipient: Int(entry.recipient),
             at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
         if let client = sent.user.removing(prefix: "\0") { (sent.user, sent.client) = ("", client) }
+        sent.spelling = spellings[number]
         return sent
     }
 
@@ -126,16 +135,19 @@ package struct SentIndex: Sendable {
             where entryNumbers[name] == first {
                 entryNumbers[name] = nil
             }
+            spellings[first] = nil
             first &+= 1
         }
     }
 
-    /// Hashes an identifier with the recipient's address. `Name.index` omits the address, so that any spelling of it matches.
+    /// Hashes an identifier with the recipient's address. The address is omitted if the identifier implies it.
     private static func hash(_ name: Name, _ address: some Collection<UInt8>) -> Int {
         var hasher = Hasher()
         hasher.combine(name)
-        if case .index = name { return hasher.finalize() }
-        for byte in address { hasher.combine(lower(byte)) }
+        switch name {
+        case .index, .transaction: break
+        case .remoteID, .messageID, .message: hasher.combine(canonicalAddress(address))
+        }
         return hasher.finalize()
     }
 }
@@ -175,7 +187,7 @@ package struct HeardEvents: Sendable {
         outcome.combine(record.message)
         outcome.combine(record.kind)
         outcome.combine(record.upstream)
-        for byte in record.recipient { outcome.combine(lower(byte)) }
+        outcome.combine(canonicalAddress(record.recipient))
         guard !record.eventID.isEmpty else { return [outcome.finalize()] }
         var name = Hasher()
         name.combine(record.upstream)

@@ -126,6 +126,7 @@ extension MailEvent {
     var postmark: JSON? {
         let own: JSON
         switch kind {
+        case .suppressed where !upstream.isEmpty: own = postmarkBounce("SoftBounce", code: 4096)
         case .accepted, .relayed, .cancelled, .restored, .suppressed: return nil
         case .delivered:
             own = .object(["RecordType": .text("Delivery"), "DeliveredAt": timestamp, "Details": .text(replyLine)])

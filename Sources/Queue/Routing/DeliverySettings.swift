@@ -37,8 +37,12 @@ package struct SuppressionSettings: Hashable, Sendable {
 
 /// The limits for mail that is kept until its upstream confirms the delivery. Size and recipients are counted per node.
 package struct KeepSettings: Hashable, Sendable {
+    package static let defaultDuration = Duration.hours(4)
+
     /// Nil if no mail is kept.
-    package var duration: Duration? = .hours(4)
+    package var duration: Duration? = defaultDuration
+    /// Whether a provider's known retry period replaces `duration`. False if the operator has set `keepFor`.
+    package var followsProviders = true
     package var size = ByteCount.gibibytes(1)
     package var recipients = 100_000
     package init() {}

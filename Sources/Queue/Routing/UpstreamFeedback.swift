@@ -1,10 +1,25 @@
+internal import Primitives
+
 /// How an upstream reports the delivery status of mail that it accepted (`upstreams[].feedback`).
 package struct UpstreamFeedback: Hashable, Sendable {
     /// The service whose event format and signature scheme are used.
-    package enum Form: String, Hashable, Sendable, CaseIterable { case ses, sendgrid, mailgun, postmark, plain }
+    package enum Form: String, Hashable, Sendable, CaseIterable {
+        case ses, sendgrid, mailgun, postmark, resend, plain
+
+        /// How long the provider retries before it reports a failure (`ops/docs/resending.md`).
+        package var retryPeriod: Duration? {
+            switch self {
+            case .mailgun: .hours(8)
+            // Resend sends through SES. Postmark publishes no period.
+            case .ses, .resend, .postmark: .hours(14)
+            case .sendgrid: .hours(72)
+            case .plain: nil
+            }
+        }
+    }
 
     package var form: Form
-    /// The file with Mailgun's signing key, Postmark's `user:password` or header value, or the bearer token for the `plain` form.
+    /// The file with Mailgun's or Resend's signing key, Postmark's `user:password` or header value, or the token for `plain`.
     package var secretFile: String?
     /// SendGrid's verification key: base64 of DER, or PEM.
     package var publicKeyFile: String?

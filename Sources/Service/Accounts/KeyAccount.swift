@@ -124,7 +124,8 @@ struct KeyAccount: Account, CampaignAPI {
         }
         await services.catchUp()
         let records = try await available {
-            try await SuppressionSource(services).find(Set(addresses.map(Suppression.key)), at: services.state.time())
+            try await SuppressionSource(services).find(
+                Set(addresses.flatMap(Suppression.keys)), at: services.state.time())
         }
         return records.compactMap { Suppression($0) }.filter { $0.isCaused(by: key.name) }.map { SuppressedAddress($0) }
     }

@@ -131,7 +131,8 @@ extension Configuration {
               price: "0.10/1000",               // by recipients; use the same currency for all upstreams
               budget: { day: 50, month: 1000 }, // the upstream gets no more mail once this is spent
               // Webhook for delivery events after its 250, posted to feedback.listen at /feedback/main. Types:
-              // "ses" (topic: an SNS topic's ARN), "sendgrid" (publicKeyFile), "mailgun", "postmark", "plain" (secretFile).
+              // "ses" (topic: an SNS topic's ARN), "sendgrid" (publicKeyFile),
+              // "mailgun", "postmark", "resend", "plain" (secretFile).
               // feedback: { type: "ses", topic: "arn:aws:sns:eu-west-1:123456789012:ses-events" },
               // Bounces return to this address, with a signed {id}. Baton then notifies the original sender.
               // envelopeSender: "b+{id}@b.example.net",
@@ -207,7 +208,7 @@ extension Configuration {
           //   certificateFile: "b.pem", privateKeyFile: "b.key",       // plain HTTP if omitted
           //   domain: "b.example.net",         // bounce domain, with these nodes as MX; accepts only reports to signed senders
           //   secretFile: "feedback.secret",   // signs those senders (default: the cluster secret); same on every node
-          //   keepFor: "4h",                   // keeps unconfirmed mail, to resend it through another upstream; or "off"
+          //   keepFor: "4h",                   // keeps unconfirmed mail for a resend; or "off". Default: as the provider retries
           //   keepSize: "1GiB", keepRecipients: 100000,                // limits of the kept mail on each node
           // },
 

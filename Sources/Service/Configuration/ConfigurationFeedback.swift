@@ -50,6 +50,7 @@ extension Configuration {
                 return section.error("keepFor", "expected \"off\" or a duration such as \"4h\", got \(value.described)")
             }
             feedback.keep.duration = section.duration("keepFor", in: .seconds(1)...Duration.days(7))
+            feedback.keep.followsProviders = false
         }
         feedback.keep.size =
             section.size("keepSize", in: .mebibytes(1)...ByteCount.gibibytes(1024)) ?? feedback.keep.size
@@ -77,6 +78,10 @@ extension Configuration {
     private func checkFeedback(_ upstream: Upstream, at path: String, _ file: ConfigurationSection) {
         if upstream.feedback != nil, feedback.listen == nil {
             file.report.error("\(path).feedback", file.place, "needs feedback.listen to receive its events")
+        }
+        if upstream.feedback?.form == .resend, upstream.maximumRecipients != 1 {
+            file.report.error(
+                "\(path).maximumRecipients", file.place, "must be 1, because Resend's events do not name the recipient")
         }
         guard let sender = upstream.envelopeSender, let halves = EnvelopeTags.halves(of: sender) else { return }
         let domain = halves.after.split(atLast: "@")?.after.lowercased() ?? ""
@@ -118,7 +123,9 @@ extension Configuration {
         guard let given = section.section("feedback", keys: keys) else { return }
         guard let form = given.choice("type", of: UpstreamFeedback.Form.allCases) else {
             if given.value("type") == nil {
-                given.error("type", "missing: expected \"ses\", \"sendgrid\", \"mailgun\", \"postmark\" or \"plain\"")
+                given.error(
+                    "type",
+                    "missing: expected \"ses\", \"sendgrid\", \"mailgun\", \"postmark\", \"resend\" or \"plain\"")
             }
             return
         }
@@ -130,6 +137,7 @@ extension Configuration {
         feedback.isFailuresOnly = given.boolean("failuresOnly") ?? false
         checkKeys(of: feedback, given)
         upstream.feedback = feedback
+        if form == .resend, section.value("maximumRecipients") == nil { upstream.maximumRecipients = 1 }
     }
 
     /// Each feedback type authenticates its events differently, and so requires a different key.
@@ -142,6 +150,7 @@ extension Configuration {
             )
         case .sendgrid: needed = ("publicKeyFile", "the verification key of the signed event webhook")
         case .mailgun: needed = ("secretFile", "a file with the HTTP webhook signing key")
+        case .resend: needed = ("secretFile", "a file with the webhook's signing secret")
         case .postmark:
             needed = (
                 "secretFile", "a file with the user:password from the webhook URL, or the secret sent in a header"

@@ -2,6 +2,7 @@ internal import Cluster
 package import Node
 package import NodeServices
 package import Primitives
+internal import SMTP
 
 /// Reads and changes the suppression list. Every node has the whole list, so no peer is queried.
 package struct SuppressionService: Service {
@@ -25,6 +26,7 @@ package struct SuppressionService: Service {
         var cursor: String? = scansAll ? "" : after
         var isPast = !scansAll || after.isEmpty
         var steps = 0
+        var lastKey = ""
         while let start = cursor, scansAll || answer.next == nil {
             if !isCounted, steps == Self.scansPerPage {
                 answer.next = start
@@ -40,8 +42,9 @@ package struct SuppressionService: Service {
                 guard isPast, answer.next == nil else { continue }
                 if answer.suppressions.count < limit {
                     answer.suppressions.append(SuppressionAnswer(entry))
+                    lastKey = record.key
                 } else {
-                    answer.next = answer.suppressions.last?.address.lowercased()
+                    answer.next = lastKey.removing(prefix: Suppression.prefix)
                 }
             }
         }
@@ -53,8 +56,9 @@ package struct SuppressionService: Service {
     package func find(_ address: String) async throws(ServiceError) -> SuppressionAnswer {
         let domain = address.split(atLast: "@").map { "@" + $0.after } ?? address
         let found = try await SuppressionSource(services)
-            .find([Suppression.key(address), Suppression.key(domain)], at: services.state.time())
-        guard let entry = found.max(by: { $0.key.count < $1.key.count }).flatMap({ Suppression($0) }) else {
+            .find(Set([address, domain].flatMap(Suppression.keys)), at: services.state.time())
+        let entries = found.compactMap { Suppression($0) }
+        guard let entry = entries.first(where: { !$0.address.hasPrefix(bytes: "@") }) ?? entries.first else {
             throw ServiceError("\(address) is not on the suppression list", .notFound)
         }
         return SuppressionAnswer(entry)
@@ -76,8 +80,11 @@ package struct SuppressionService: Service {
         }
         let isCurrent = await services.catchUp()
         let source = await SuppressionSource(services)
-        let present = try await source.find(Set(entries.keys), at: now)
-        change.added = entries.count - present.count
+        let present = try await source.find(Set(entries.values.flatMap { Suppression.keys($0.address) }), at: now)
+        // Entries under another spelling are replaced.
+        let replaced = present.filter { entries[$0.key] == nil }.map { RecordWrite(key: $0.key, value: nil) }
+        change.added =
+            entries.count - Set(present.compactMap { Suppression($0) }.map { Suppression.key($0.address) }).count
         for record in Ensure.isRequested && isCurrent ? present : [] {
             guard let old = Suppression(record), var new = entries[record.key] else { continue }
             (new.address, new.by, new.at, new.user) = (old.address, old.by, old.at, old.user)
@@ -87,7 +94,7 @@ package struct SuppressionService: Service {
         guard !change.dryRun, !entries.isEmpty else { return change }
         let sorted = entries.values.map(\.write).sorted { $0.key < $1.key }
         try await confirm(
-            source.write(sorted, by: caller.name),
+            source.write(sorted + replaced, by: caller.name),
             as: .init(listing: Self.addresses(of: sorted)))
         return change
     }
@@ -96,14 +103,14 @@ package struct SuppressionService: Service {
         try Self.checkCount(asked.suppressions.count)
         try await services.waitForStore()
         let source = await SuppressionSource(services)
-        let wanted = Set(asked.suppressions.map { Suppression.key($0.address) })
+        let wanted = Set(asked.suppressions.flatMap { Suppression.keys($0.address) })
         let known = Set(try await source.find(wanted, at: services.state.time()).map(\.key))
         var change = SuppressionsChange(dryRun: asked.dryRun ?? false, added: 0, changed: 0, removed: 0, refused: [])
         var keys: Set<String> = []
         for (index, entry) in asked.suppressions.enumerated() {
-            let key = Suppression.key(entry.address)
-            if known.contains(key) {
-                keys.insert(key)
+            let found = Suppression.keys(entry.address).filter(known.contains)
+            if !found.isEmpty {
+                keys.formUnion(found)
             } else if !Ensure.isRequested {
                 change.refused.append(.init(index: index, address: entry.address, text: "not on the suppression list"))
             }
@@ -137,7 +144,7 @@ package struct SuppressionService: Service {
             text.hasPrefix(bytes: "@")
             ? "@" + (try Parse.domain(String(text.unicodeScalars.dropFirst()), "address"))
             : try Parse.mailbox(text, "address")
-        guard address.utf8.count <= Suppression.maximumAddress else {
+        guard canonicalAddress(address).utf8.count <= Suppression.maximumAddress else {
             throw ServiceError("address: longer than \(Suppression.maximumAddress) bytes")
         }
         let own = try Parse.end(entry.until.flatMap { $0.isEmpty ? nil : $0 }, from: now)
@@ -172,8 +179,8 @@ package struct SuppressionFilter {
 
     package mutating func match(_ text: String) {
         patterns.append(SearchPattern(address: text))
-        // Use the index only for ASCII text: an international domain must also match its Punycode form.
-        if text.utf8.allSatisfy({ $0 < 0x80 }) { part = text.lowercased() }
+        // Use the index only for ASCII text: an international domain has several spellings.
+        if text.utf8.allSatisfy({ $0 < 0x80 }), spellings(of: text).count == 1 { part = text.lowercased() }
     }
 
     func matches(_ entry: Suppression) -> Bool {

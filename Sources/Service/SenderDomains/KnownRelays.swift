@@ -8,6 +8,7 @@ extension SendingAnswer.Upstream {
     private static let providers = [
         ("amazonaws.com", "amazonses.com", true), ("sendgrid.net", "sendgrid.net", true),
         ("mailgun.org", "mailgun.org", true), ("postmarkapp.com", "spf.mtasv.net", true),
+        ("resend.com", "amazonses.com", true),
         ("mailjet.com", "spf.mailjet.com", true), ("mandrillapp.com", "spf.mandrillapp.com", true),
         ("brevo.com", "spf.brevo.com", true), ("sendinblue.com", "spf.brevo.com", true),
         ("gmail.com", "_spf.google.com", false), ("google.com", "_spf.google.com", false),
@@ -22,7 +23,7 @@ extension SendingAnswer.Upstream {
         return Self.providers.first { known in names.contains { $0.hasSuffix("." + known.0) } }
     }
 
-    /// The four providers whose events Baton reads all replace it, also behind a private host name.
+    /// The providers whose events Baton reads all replace it, also behind a private host name.
     var replacesSender: Bool { provider?.replacesSender ?? (feedback ?? "plain" != "plain") }
 
     /// The SPF terms that authorize a relay host; empty if they are unknown.

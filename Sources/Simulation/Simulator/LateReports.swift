@@ -27,6 +27,7 @@ extension Plan {
             configuration.upstreams[index].feedback = UpstreamFeedback(.plain)
         }
         configuration.keep.duration = isDense ? .seconds(20) : .minutes(10)
+        configuration.keep.followsProviders = false
     }
 }
 

@@ -1,3 +1,4 @@
+import Feedback
 import Foundation
 import HTTP
 import LoadGenerator
@@ -8,7 +9,7 @@ import Testing
 @testable import Admin
 @testable import Commands
 
-/// Generates ops/docs/commands.md, and the route tables of http.md and lists.md.
+/// Generates ops/docs/commands.md, and the tables of http.md, lists.md and provider-events.md.
 @Suite("The generated pages of the manual", .timeLimited)
 struct ReferenceTests {
     /// `ops/reference` sets BATON_WRITE_REFERENCE, and the page is then rewritten.
@@ -49,6 +50,22 @@ struct ReferenceTests {
         let end = try #require(text[start...].range(of: "\n\n")).lowerBound
         let generated = table(["`/api/v1/…`", "role", "parameters or body", "command or result"], rows)
         try compare("ops/docs/\(page)", with: text.replacingCharacters(in: start..<end, with: generated))
+    }
+
+    @Test("the tables of providers' events are up to date")
+    func eventTables() throws {
+        let providers: KeyValuePairs<String, EventTable> = [
+            "ses": .ses, "sendgrid": .sendGrid, "mailgun": .mailgun, "postmark": .postmark, "resend": .resend,
+        ]
+        let sections = providers.map { name, events in
+            let rows = events.rows.map { [$0.names.map { "`\($0)`" }.joined(separator: ", ")] + $0.meaning.cells }
+            return "\n### \(name)\n\n\(table(["event"] + EventTable.Meaning.columns, rows))\n"
+        }
+        let path = "ops/docs/provider-events.md"
+        let text = try repositoryFile(path)
+        let marker = try #require(
+            text.range(of: "<!-- ops/reference generates the rest from ProviderTables.swift. -->\n"))
+        try compare(path, with: text[..<marker.upperBound] + sections.joined())
     }
 
     @Test("help.md has one section for each command, and mentions only commands and options that exist")

@@ -48,9 +48,29 @@ struct FeedbackTests {
         let probe = NodeProbe("ses").started()
         probe.feed(.feedback(event(.bounced, to: "unconfirmed@example.net", code, nil, text)))
         var confirmed = event(.bounced, to: "confirmed@example.net", code, nil, text)
-        confirmed.isHardBounce = true
+        confirmed.cause = .address
         probe.feed(.feedback(confirmed))
         #expect(probe.status.suppressions == (isSuppressed ? 1 : 0))
+    }
+
+    @Test(
+        "only a receiver's reply or the event's type counts against the upstream, never the provider's prose or memory",
+        arguments: [
+            (.soft, 554, true), (.soft, nil, false), (.block, nil, true), (.account, nil, true),
+            (.provider, 554, false),
+            (.mailbox, 554, false), (.message, 554, false), (.unspecified, 554, false),
+            (.earlierBounce, 554, false), (.earlierComplaint, 554, false), (.earlierUnsubscribe, 554, false),
+        ] as [(ReportedCause, Int?, Bool)])
+    func causes(cause: ReportedCause, code: Int?, counts: Bool) {
+        let probe = NodeProbe("ses", "own").started()
+        let before = trust(probe, "gmail.com")
+        for number in 0..<40 {
+            var report = event(
+                .bounced, to: "r\(number)@gmail.com", code, nil, "Client host blocked using zen.spamhaus.org")
+            report.cause = cause
+            probe.feed(.feedback(report))
+        }
+        #expect((trust(probe, "gmail.com") < before) == counts)
     }
 
     @Test("a bad recipient is suppressed and says nothing against the upstream; so does a complaint")

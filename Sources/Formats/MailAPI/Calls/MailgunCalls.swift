@@ -103,7 +103,7 @@ enum MailgunCalls {
     /// The unsubscribes of the path's address, limited to the list that `tag` names. Throws if there are none.
     private static func unsubscribes(of call: CallContext) async throws -> [UnsubscribedAddress] {
         let (address, tag) = (
-            Address(parsed: Array(call.subject.utf8)).withASCIIDomain.description.lowercased(), call.query("tag")
+            canonicalAddress(call.subject), call.query("tag")
         )
         let found = try await call.account.unsubscribes().filter { $0.address == address && $0.list == tag ?? $0.list }
         guard !found.isEmpty else { throw RequestError(.notFound, "Address not found in unsubscribers table") }

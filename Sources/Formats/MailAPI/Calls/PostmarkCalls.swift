@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// The routes of Postmark's server API that send no mail. All message streams of an API key share its suppressions.
 enum PostmarkCalls {
@@ -100,7 +101,7 @@ enum PostmarkCalls {
         try await call.account.remove(found.filter { !$0.isComplaint })
         let results = addresses.map { address -> JSON in
             let failure: String? =
-                switch found.first(where: { $0.address == address.lowercased() })?.isComplaint {
+                switch found.first(where: { canonicalAddress($0.address) == canonicalAddress(address) })?.isComplaint {
                 case nil: RequestError.notSuppressed(address).text
                 case true?: "You do not have the required authority to change this suppression."
                 case false?: nil

@@ -8,4 +8,9 @@ package enum FeedbackKind: String, Hashable, Sendable, CaseIterable {
     case bounced
     /// The recipient, or the provider on the recipient's behalf, reported the message as spam.
     case complained
+    /// The recipient unsubscribed at the upstream.
+    case unsubscribed
+
+    /// Whether the report is about what the recipient did, which says nothing about the upstream.
+    package var isByRecipient: Bool { self == .complained || self == .unsubscribed }
 }

@@ -20,6 +20,13 @@ package struct SpokenReply: Hashable, Sendable {
         text = Array(rest)
     }
 
+    /// The first reply that follows `<` or a colon, as in `Message expired.<451 4.7.0 Try later>`; nil if there is none.
+    package init?(quotedIn text: [UInt8]) {
+        let starts = text.indices.filter { text[$0] == 0x3c || text[$0] == 0x3a }
+        guard let reply = starts.lazy.compactMap({ SpokenReply(text[($0 + 1)...]) }).first else { return nil }
+        self = reply
+    }
+
     /// The queue id in an upstream's 250 reply, which is passed without its codes; nil if it has no id.
     ///
     /// | reply | from |
@@ -31,6 +38,7 @@ package struct SpokenReply: Hashable, Sendable {
     /// | `<…> [InternalId=ID, Hostname=…] Queued mail for delivery` | Exchange |
     /// | `OK <ID> [Hostname=…]` | Microsoft 365 submission |
     /// | `ID Message accepted for delivery` | Sendmail, OpenSMTPD |
+    /// | a UUID alone | Resend |
     package static func remoteID(ofAccepting reply: ArraySlice<UInt8>) -> [UInt8]? {
         // Fast path for the most common reply, that of Postfix and SendGrid.
         let rest = reply.prefix(512).dropFirst(14)
@@ -57,6 +65,7 @@ package struct SpokenReply: Hashable, Sendable {
             if words.count == 2 || has(2, prefix: "[hostname=") { return name(words[1]) }
             if words.count > 3, has(words.count - 1, "gsmtp") { return name(words[words.count - 3]) }
         }
+        if words.count == 1, words[0].split(separator: 0x2d).map(\.count) == [8, 4, 4, 4, 12] { return name(words[0]) }
         return has(1, "message") && has(2, "accepted") && has(3, "for") ? name(words[0]) : nil
     }
 

@@ -25,27 +25,10 @@ package func asciiDomain(_ name: String) -> String? {
     return isName ? name.lowercased() : nil
 }
 
-/// The address in lower case, with an international domain in punycode.
-package func asciiSpelling(of address: String) -> String {
-    let address = address.lowercased()
-    guard let (local, domain) = address.split(atLast: "@"), domain.utf8.contains(where: { $0 >= 0x80 }),
-        let ascii = asciiDomain(domain)
-    else { return address }
-    return "\(local)@\(ascii)"
-}
-
-/// The address in lower case, followed by its other spellings if its domain is international: punycode and Unicode.
-package func spellings(of address: String) -> [String] {
-    var all = [address.lowercased()]
-    let ascii = asciiSpelling(of: address)
-    guard let (local, domain) = ascii.split(atLast: "@"), domain.contains(bytes: "xn--") else { return all }
-    var others = [ascii]
+/// The Unicode form of a domain in punycode; nil if it has none.
+func unicodeDomain(_ name: String) -> String? {
     var found: UnsafeMutablePointer<CChar>?
-    if idn2_to_unicode_8z8z(domain, &found, 0) == 0, let found {
-        others.append("\(local)@\(String(cString: found))")
-        idn2_free(found)
-    }
-    // Compare bytes, because `String` equality treats composed and decomposed letters as equal.
-    for other in others where !all.contains(where: { $0.utf8.elementsEqual(other.utf8) }) { all.append(other) }
-    return all
+    guard idn2_to_unicode_8z8z(name, &found, 0) == 0, let found else { return nil }
+    defer { idn2_free(found) }
+    return String(cString: found)
 }

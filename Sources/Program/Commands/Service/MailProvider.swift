@@ -2,7 +2,7 @@ internal import Primitives
 
 /// The mail services that `baton setup --provider` knows. ops/docs/providers.md names the source of each value.
 enum MailProvider: String, CaseIterable, Codable {
-    case ses, sendgrid, mailgun, postmark, microsoft365, google
+    case ses, sendgrid, mailgun, postmark, resend, microsoft365, google
 
     /// An upstream's `oauth` setting.
     struct OAuth: Codable, Equatable {
@@ -28,6 +28,7 @@ enum MailProvider: String, CaseIterable, Codable {
         case (_, .some): throw UsageError("--region applies only to ses and mailgun")
         case (.sendgrid, nil): return "smtp.sendgrid.net:587"
         case (.postmark, nil): return "smtp.postmarkapp.com:587"
+        case (.resend, nil): return "smtp.resend.com:587"
         case (.microsoft365, nil): return "smtp.office365.com:587"
         case (.google, nil): return "smtp.gmail.com:587"
         }
@@ -45,6 +46,7 @@ enum MailProvider: String, CaseIterable, Codable {
                   "X-PM-KeepID": "true", "X-PM-Message-Stream": "outbound",
                 }
             """
+        case .resend: #"maximumMessageSize: "40MB", maximumRecipients: 1, nullSender: false"#
         case .microsoft365: #"maximumConnections: 3, rate: ["30 messages/m", "10000/24h"], nullSender: false"#
         // Google allows 10,000 recipients, but only 2,000 different ones outside the account's domain.
         case .google: #"maximumRecipients: 100, rate: ["2000 messages/24h", "2000/24h"]"#
@@ -53,14 +55,23 @@ enum MailProvider: String, CaseIterable, Codable {
 
     /// The setting that authenticates the provider's feedback; nil if it sends none.
     var feedbackKey: String? {
-        [.ses: "topic", .sendgrid: "publicKeyFile", .mailgun: "secretFile", .postmark: "secretFile"][self]
+        [
+            .ses: "topic", .sendgrid: "publicKeyFile", .mailgun: "secretFile", .postmark: "secretFile",
+            .resend: "secretFile",
+        ][self]
     }
+
+    /// A port with STARTTLS for hosts that block 587.
+    var alternativePort: Int? { [.ses: 2587, .resend: 2587, .sendgrid: 2525, .mailgun: 2525, .postmark: 2525][self] }
+
+    /// The user name that all customers share.
+    var fixedUser: String? { [.sendgrid: "apikey", .resend: "resend"][self] }
 
     /// What `--user` is at this provider.
     var userDescription: String {
         switch self {
         case .ses: "the SMTP user name"
-        case .sendgrid: "apikey"
+        case .sendgrid, .resend: fixedUser ?? ""
         case .mailgun: "the domain's SMTP login"
         case .postmark: "the access key of an SMTP token"
         case .microsoft365, .google: "the address of the mailbox"

@@ -82,7 +82,7 @@ struct SetupOptions {
             }
             // Reset the login, so that a provider never receives the credentials of the upstream that it replaces.
             upstream = UpstreamPlan(
-                user: provider == .sendgrid ? "apikey" : "", passwordFile: provider == nil ? upstream.passwordFile : "")
+                user: provider?.fixedUser ?? "", passwordFile: provider == nil ? upstream.passwordFile : "")
         }
         if upstream.name.isEmpty || provider != nil && provider != upstream.provider {
             let (name, taken) = (provider?.rawValue ?? (role == nil ? "first" : "relay"), plan.upstreams.map(\.name))
@@ -92,6 +92,9 @@ struct SetupOptions {
         upstream.isFallback = role.map { $0 == "fallback" } ?? upstream.isFallback
         try applyLogin(to: &upstream)
         try applyFeedback(to: &upstream)
+        if let port = provider?.alternativePort {
+            Output.error("note: if this host blocks port 587, run: baton setup --upstream \(upstream.host):\(port)")
+        }
         if !upstream.address.isEmpty { plan.upstreams.insert(upstream, at: index ?? plan.upstreams.count) }
     }
 
@@ -109,8 +112,9 @@ struct SetupOptions {
         if let provider, user.isEmpty {
             throw UsageError("--provider \(provider.rawValue) needs --user with \(provider.userDescription)")
         }
-        if provider == .sendgrid, user != "apikey" {
-            throw UsageError("--user: SendGrid's user name is always apikey, got \(user); omit the option")
+        if let provider, let fixed = provider.fixedUser, user != fixed {
+            throw UsageError(
+                "--user: at \(provider.rawValue), the user name is always \(fixed), got \(user); omit the option")
         }
         let needsPassword = !user.isEmpty && upstream.oauth == nil
         if let file = answer("password-file", "File that contains the password (-: type it)", if: needsPassword) {
@@ -131,7 +135,8 @@ struct SetupOptions {
         for option in ["feedback-topic", "feedback-file"] {
             guard let value = arguments.text(option) else { continue }
             guard let key = upstream.provider?.feedbackKey, (key == "topic") == (option == "feedback-topic") else {
-                throw UsageError("--feedback-topic is for ses, and --feedback-file for sendgrid, mailgun and postmark")
+                throw UsageError(
+                    "--feedback-topic is for ses, and --feedback-file for sendgrid, mailgun, postmark and resend")
             }
             let setting = key == "topic" ? value : try secretFile(value, "feedback-key", of: upstream.name)
             upstream.feedback = value.isEmpty ? nil : setting

@@ -10,13 +10,20 @@ struct KeptMail: Sendable {
         let recipient: Int
         /// The recipient's `keptSince` when this entry was made. The entry is stale once the two differ.
         let accepted: WallTime
-        /// When the current period of `KeepSettings.duration` began.
+        /// When the current period of keeping began.
         var renewed: WallTime
     }
 
+    /// The raw value is the reason in the `deferral` frame.
+    enum Deferral: String, Sendable {
+        /// Another upstream might not have been deferred.
+        case blocked
+        case deferred
+    }
+
     struct Line: Sendable {
-        /// Oldest first. Stale entries are removed lazily.
-        var entries = Deque<Entry>()
+        /// By their default keeping period, and oldest first. Stale entries are removed lazily.
+        var entries: [Duration: Deque<Entry>] = [:]
         var live = 0
     }
 
@@ -41,6 +48,8 @@ package struct KeptEnvelope: Sendable {
 extension Node {
     private static let keptReview = Duration.milliseconds(500)
     private static let discardsPerTurn = 1000
+    /// How long after its retry period a provider may take to report the failure.
+    private static let reportMargin = Duration.hours(2)
 
     /// The number of messages that wait for delivery.
     var queuedCount: Int { queue.count - kept.messages }
@@ -56,27 +65,41 @@ extension Node {
             queue[key].recipients[position].upstream = outcome.upstream
             guard hasOtherUpstream(for: position, of: key, now) else { continue }
             outcome.results[index].isKept = true
-            keep(position, of: key, since: outcome.time)
+            keep(position, of: key, for: outcome.upstream, since: outcome.time)
         }
     }
 
     // MARK: The index, on every replica
 
-    mutating func keep(_ position: Int, of key: MessageKey, since time: WallTime) {
+    mutating func keep(_ position: Int, of key: MessageKey, for upstream: String, since time: WallTime) {
         guard queue[key].recipients[position].keptSince == nil else { return }
         queue[key].recipients[position].keptSince = time
-        queue[key].recipients[position].isDeferredByUpstream = false
+        queue[key].recipients[position].lastDeferral = nil
         queue[key].keptCount += 1
         if queue[key].keptCount == 1 {
             kept.bytes += queue[key].size
             kept.recipients += queue[key].recipients.count
         }
         var line = kept.lines.removeValue(forKey: queue[key].journal) ?? KeptMail.Line()
-        line.entries.append(KeptMail.Entry(key: key, recipient: position, accepted: time, renewed: time))
+        let period = keepingPeriod(position, of: key, for: upstream)
+        line.entries[period, default: Deque()].append(
+            KeptMail.Entry(key: key, recipient: position, accepted: time, renewed: time))
         line.live += 1
-        if line.entries.count > 2 * line.live + 1024 { line.entries.removeAll { !queue.has($0) } }
+        if line.entries[period]?.count ?? 0 > 2 * line.live + 1024 {
+            line.entries[period]?.removeAll { !queue.has($0) }
+        }
         kept.lines[queue[key].journal] = line
         kept.nextReview = kept.nextReview ?? present.instant
+    }
+
+    /// How long the recipient is kept unless the operator has set `keepFor`.
+    private mutating func keepingPeriod(_ position: Int, of key: MessageKey, for upstream: String) -> Duration {
+        let retries = outbound.lanes.index(of: upstream).flatMap {
+            outbound.lanes[$0].upstream.feedback?.form.retryPeriod
+        }
+        let route = route(of: queue[key].recipients[position], key, present)
+        let lifetime = waits.lifetimes.lifetime(of: queue[key], route: router.lifetime(route: route))
+        return min(retries.map { $0 + Node.reportMargin } ?? KeepSettings.defaultDuration, lifetime)
     }
 
     mutating func stopKeeping(_ position: Int, of key: MessageKey) {
@@ -106,7 +129,7 @@ extension Node {
     mutating func applyToKept(_ record: Record, _ command: CommandRecord, _ key: MessageKey) {
         for position in known(command.recipients, of: key) where queue[key].recipients[position].keptSince != nil {
             switch record {
-            case .deferral: queue[key].recipients[position].isDeferredByUpstream = true
+            case .deferral: queue[key].recipients[position].lastDeferral = .init(rawValue: command.reason) ?? .deferred
             case .resend(_, let upstream):
                 stopKeeping(position, of: key)
                 setOnlyKept(false, key)
@@ -159,15 +182,16 @@ extension Node {
         in journal: JournalID, _ budget: inout Int, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         let isDiskShort = isShortOfSpace(for: journal)
-        while budget > 0, var entry = kept.lines[journal]?.entries.first {
+        while budget > 0 {
             let isPressed = isDiskShort || exceedsKeptBudget(journal)
-            guard !queue.has(entry) || isPressed || isKeptLongEnough(since: entry.renewed, now) else { return }
+            guard let period = nextToDiscard(in: journal, isPressed: isPressed, now),
+                var entry = kept.lines[journal]?.entries[period]?.popFirst()
+            else { return }
             budget -= 1
-            _ = kept.lines[journal]?.entries.popFirst()
             guard queue.has(entry) else { continue }
-            if !isPressed, wasRecentlySilent(on: queue[entry.key].recipients[entry.recipient], now) {
+            if !isPressed, wasRecentlySilent(on: queue[entry.key].recipients[entry.recipient], within: period, now) {
                 entry.renewed = now.wall
-                kept.lines[journal]?.entries.append(entry)
+                kept.lines[journal]?.entries[period]?.append(entry)
                 continue
             }
             if isPressed { statistics.counters.keptDropped += 1 }
@@ -178,18 +202,30 @@ extension Node {
         }
     }
 
-    private func isKeptLongEnough(since time: WallTime, _ now: Now) -> Bool {
-        guard let duration = configuration.keep.duration else { return true }
+    /// The period of the oldest entry that may go now.
+    private func nextToDiscard(in journal: JournalID, isPressed: Bool, _ now: Now) -> Duration? {
+        let due = kept.lines[journal]?.entries.compactMap { period, entries -> (since: WallTime, period: Duration)? in
+            guard let entry = entries.first,
+                isPressed || !queue.has(entry) || hasPassed(period, since: entry.renewed, now)
+            else { return nil }
+            return (entry.renewed, period)
+        }
+        return due?.min { $0 < $1 }?.period
+    }
+
+    private func hasPassed(_ period: Duration, since time: WallTime, _ now: Now) -> Bool {
+        guard let configured = configuration.keep.duration else { return true }
+        let duration = configuration.keep.followsProviders ? period : configured
         // A time far in the future came from a wrong clock.
         return (now.wall - time >= duration || time - now.wall >= .days(1)) && clock.mayEnforce(duration, now)
     }
 
-    private func wasRecentlySilent(on recipient: Recipient, _ now: Now) -> Bool {
+    private func wasRecentlySilent(on recipient: Recipient, within period: Duration, _ now: Now) -> Bool {
         guard configuration.keep.duration != nil, let lane = outbound.lanes.index(of: recipient.upstream),
             let silence = router.monitor.confirmations[lane].state.silence,
             silence.concerns(domain: recipient.address.destinationKey)
         else { return false }
-        return silence.end.map { !isKeptLongEnough(since: $0, now) } ?? true
+        return silence.end.map { !hasPassed(period, since: $0, now) } ?? true
     }
 
     /// Whether to discard kept mail for space: this disk is nearly too full for new mail, or another replica's disk already is.

@@ -1,67 +1,30 @@
-package import Primitives
+internal import Primitives
 internal import Routing
-package import SMTP
-
-/// A report on a message from an upstream or mailbox provider, received after the 250. Duplicates are already filtered
-/// out.
-package struct FeedbackEvent: Hashable, Sendable {
-    package var kind: FeedbackKind
-    /// Nil if no node remembers the message.
-    package var message: MessageID?
-    package var upstream: String
-    package var recipient: Address
-    /// The code of the mailbox provider's reply; nil if the report has only text.
-    package var code: Int?
-    package var enhanced: EnhancedCode?
-    package var text: [UInt8]
-    /// The host that gave the reply, which identifies the domain's provider; nil if the report names none.
-    package var remoteHost: String?
-    /// The complaint is already recorded as an unsubscribe, so it causes no suppression.
-    package var endsListMail = false
-    /// The SMTP user or API key that submitted the message; empty if there is none or it is unknown.
-    package var user = ""
-    /// Whether the upstream itself classifies the bounce as hard.
-    package var isHardBounce = false
-    /// The address of the client that submitted the message, with or without its port; empty if it is unknown.
-    package var client = ""
-    /// The message's journal, and the time of the outcome that recorded the upstream's 250; nil if they are unknown.
-    package var journal: JournalID?
-    package var sentAt: WallTime?
-
-    package init(
-        _ kind: FeedbackKind, of message: MessageID?, upstream: String, recipient: Address, code: Int? = nil,
-        enhanced: EnhancedCode? = nil, text: [UInt8] = [], remoteHost: String? = nil
-    ) {
-        self.kind = kind
-        self.message = message
-        self.upstream = upstream
-        self.recipient = recipient
-        self.code = code
-        self.enhanced = enhanced
-        self.text = text
-        self.remoteHost = remoteHost
-    }
-
-    var smtpReply: Reply { Reply(code ?? (kind == .deferred ? 451 : 550), enhanced, text: text) }
-
-    var reply: String {
-        [code.map { "\($0)" }, enhanced?.description, String(decoding: text, as: UTF8.self)].compactMap { $0 }
-            .joined(separator: " ")
-    }
-}
+internal import SMTP
 
 extension Node {
     /// Whether another upstream may succeed with a bounced message, and may be given it.
     mutating func deservesResend(_ event: FeedbackEvent) -> Bool {
-        guard let cause = FailoverPolicy.cause(ofReport: event.smtpReply, classify(event)) else { return false }
-        return cause == .permission || router.monitor.authoritative & mask(of: [event.upstream]) == 0
+        let fault = upstreamsFault(event)
+        guard fault != nil || event.cause == .provider else { return false }
+        return fault == .permission || router.monitor.authoritative & mask(of: [event.upstream]) == 0
+    }
+
+    private mutating func upstreamsFault(_ event: FeedbackEvent) -> Failure.Cause? {
+        FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, classify(event))
+    }
+
+    /// What a deferral means for a later expiry. One that gives no reason leaves the earlier reason in place.
+    mutating func deferral(_ event: FeedbackEvent, after earlier: KeptMail.Deferral?) -> KeptMail.Deferral {
+        if upstreamsFault(event) != nil { return .blocked }
+        return event.receiversReply == nil && event.cause != .mailbox ? earlier ?? .deferred : .deferred
     }
 
     /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
     mutating func weigh(
         _ event: FeedbackEvent, on position: Int, of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard event.kind != .complained, let lane = outbound.lanes.index(of: event.upstream),
+        guard !event.kind.isByRecipient, let lane = outbound.lanes.index(of: event.upstream),
             event.kind != .delivered || !router.monitor.outliers[lane].isEmpty
         else { return }
         let recipient = queue[key].recipients[position]
@@ -71,7 +34,7 @@ extension Node {
             router.monitor.record(.confirmedKept(mail), of: lane, at: now.instant)
             return
         }
-        guard let cause = FailoverPolicy.cause(ofReport: event.smtpReply, classify(event)) else { return }
+        guard let cause = upstreamsFault(event) else { return }
         let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
         let route = route(of: recipient, key, now)
         let ejected = router.monitor.blame(
@@ -81,11 +44,12 @@ extension Node {
         if let ejected { noteEjection(ejected, after: failure, now, &effects) }
     }
 
-    private mutating func classify(_ event: FeedbackEvent) -> Classification {
+    private mutating func classify(_ event: FeedbackEvent) -> Classification? {
+        guard let reply = event.receiversReply else { return nil }
         let provider = router.providers.provider(of: event.recipient.domainKey)
         return router.classifier.classify(
-            code: event.code, enhanced: event.enhanced?.description ?? "",
-            text: String(decoding: event.text, as: UTF8.self), provider: router.providers.name(provider), stage: nil)
+            code: reply.code, enhanced: reply.enhanced?.description ?? "",
+            text: String(decoding: reply.text, as: UTF8.self), provider: router.providers.name(provider), stage: nil)
     }
 
     /// Updates reputation and suppressions from a report. `NodeResending.swift` applies the report to the message itself.
@@ -96,35 +60,27 @@ extension Node {
         let provider = router.providers.provider(of: domain)
         // A report does not name the sender.
         let mail = MailKey(sender: 0, domain: event.recipient.destinationKey, provider: provider)
-        if event.kind != .complained, let sent = event.sentAt ?? event.message?.ulid.time {
+        if !event.kind.isByRecipient, let sent = event.sentAt ?? event.message?.ulid.time {
             router.monitor.recordReport(
                 by: upstream, domain: mail.domain, sent: sent, isConfirmation: event.kind == .delivered, at: now)
         }
         switch event.kind {
         case .delivered:
             router.monitor.record(.confirmed(mail), of: upstream, at: now.instant)
+        case .unsubscribed: break
+        case .bounced where event.cause?.isRemembered == true: adoptSuppression(event, now, &effects)
         case .deferred, .bounced:
             let found = classify(event)
-            let isConfirmed = event.isHardBounce && found.allowsHardBounce
-            if event.kind == .bounced, found.replyClass == .badRecipient || isConfirmed {
-                // If the message is unknown, no earlier delivery to the address can be proved.
-                let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
-                confirmUnknownUser(
-                    event.recipient, event.smtpReply, provider, upstream: event.upstream, user: event.user,
-                    submitted: submitted,
-                    isConfirmed: isConfirmed,
-                    now, &effects)
+            if event.kind == .bounced, event.cause?.mayBeHard != false {
+                judgeAddress(event, found, provider, now, &effects)
             }
-            if event.kind == .bounced, [.badRecipient, .badDomain].contains(found.replyClass) || isConfirmed {
-                countReport(event, provider, now, &effects)
-            }
-            let cause = FailoverPolicy.cause(ofReport: event.smtpReply, found)
+            let cause = FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, found)
             if event.kind == .bounced, let cause {
                 outbound.lanes[upstream].recent.add(.failedLate, at: now.instant)
                 router.monitor.record(.reportedFailure(event.smtpReply, cause, provider), of: upstream, at: now.instant)
             }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
-            guard found.against.isThrottling || cause == .block || cause == .permission else { return }
+            guard found?.against.isThrottling == true || cause == .block || cause == .permission else { return }
             let recipient = event.recipient.senderKey(user: "")
             router.monitor.record(
                 .reportedBlock(mail, reply: event.reply, recipient: recipient), of: upstream, at: now.instant)
@@ -138,5 +94,34 @@ extension Node {
             }
             countReport(event, provider, now, &effects)
         }
+    }
+
+    private mutating func judgeAddress(
+        _ event: FeedbackEvent, _ found: Classification?, _ provider: ProviderID, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        let isConfirmed = event.cause == .address && !event.isExpiry && found?.allowsHardBounce != false
+        if isConfirmed || found?.replyClass == .badRecipient {
+            // If the message is unknown, no earlier delivery to the address can be proved.
+            let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
+            confirmUnknownUser(
+                event.recipient, event.smtpReply, provider, upstream: event.upstream, user: event.user,
+                submitted: submitted, isConfirmed: isConfirmed, now, &effects)
+        }
+        if isConfirmed || [.badRecipient, .badDomain].contains(found?.replyClass) {
+            countReport(event, provider, now, &effects)
+        }
+    }
+
+    /// Applies what one provider remembers to all upstreams. Nothing new has happened, so it counts against nobody.
+    private mutating func adoptSuppression(_ event: FeedbackEvent, _ now: Now, _ effects: inout [NodeEffect]) {
+        let isComplaint = event.cause == .earlierComplaint
+        guard !event.endsListMail,
+            isComplaint || event.cause == .earlierBounce && configuration.suppressions.hardBounces
+        else { return }
+        suppress(
+            event.recipient, cause: isComplaint ? .complaint : .bounce,
+            reason: "on the suppression list of \(event.upstream): \(event.reply)", upstream: event.upstream,
+            user: event.user, now, &effects)
     }
 }

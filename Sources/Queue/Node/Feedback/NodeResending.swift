@@ -72,7 +72,8 @@ extension Node {
             return respond(isUnsure ? .tryAgain : .notFound)
         }
         guard mayChangeKeptMail(in: journal) else { return respond(.tryAgain) }
-        let (position, event) = (claim.recipient, claim.event)
+        let position = claim.recipient
+        var event = claim.event
         guard let key = queue.key(of: claim.message), queue[key].recipients.indices.contains(position) else {
             return respond(.nothingToDo)
         }
@@ -81,20 +82,24 @@ extension Node {
             // The report may have arrived before the delivery's outcome, or duplicate a report that is not committed yet.
             var isUndecided = queue[key].uncommitted > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
-            let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && event.kind != .complained
+            let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && !event.kind.isByRecipient
             if isSuperseded, !isUndecided, withdrawResend(for: claim, key, ticket, now, &effects) { return }
             return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
+        let deferral = event.kind == .deferred ? deferral(event, after: recipient.lastDeferral) : nil
+        if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
+        if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
         if claim.mayResend { weigh(event, on: position, of: key, now, &effects) }
         let stands = Asker(ticket: ticket, answer: .sent)
         switch event.kind {
-        case .deferred where recipient.isDeferredByUpstream: respond(.sent)
-        case .deferred: appendToKept(Record.deferral, [position], of: key, reason: "deferred", stands, now, &effects)
+        case .deferred:
+            appendToKept(
+                Record.deferral, [position], of: key, reason: (deferral ?? .deferred).rawValue, stands, now, &effects)
         case .bounced where claim.mayResend && deservesResend(event) && mayResend(position, of: key, now):
             appendToKept(
                 { .resend($0, upstream: event.upstream) }, [position], of: key, reason: event.reply,
                 Asker(ticket: ticket, answer: .done), now, &effects)
-        case .bounced, .delivered, .complained:
+        case .bounced, .delivered, .complained, .unsubscribed:
             appendToKept(Record.discard, [position], of: key, reason: event.kind.rawValue, stands, now, &effects)
         }
     }

@@ -115,7 +115,7 @@ extension Node {
             case .delivered:
                 recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
                 queue[key].finish(position, .delivered)
-                if result.isKept { keep(position, of: key, since: outcome.time) }
+                if result.isKept { keep(position, of: key, for: outcome.upstream, since: outcome.time) }
             case .failed: queue[key].finish(position, .failed)
             case .expired: queue[key].finish(position, .expired)
             case .deferred, .notSent, .unanswered:

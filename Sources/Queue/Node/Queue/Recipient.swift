@@ -54,7 +54,7 @@ extension Recipient {
         var redirect = ""
         var released = WallTime(milliseconds: 0)
         var keptSince: WallTime?
-        var isDeferredByUpstream = false
+        var lastDeferral: KeptMail.Deferral?
         var delay = Delay.unexpected
         var dueAgain = WallTime(milliseconds: 0)
         var failedUpstreams: [String] = []
@@ -66,13 +66,14 @@ extension Recipient {
         set { if newValue != keptSince { change { $0.keptSince = newValue } } }
     }
 
-    var isDeferredByUpstream: Bool {
-        get { exception?.isDeferredByUpstream ?? false }
-        set { if newValue != isDeferredByUpstream { change { $0.isDeferredByUpstream = newValue } } }
+    /// For a kept recipient, the latest deferral that its upstream has reported.
+    var lastDeferral: KeptMail.Deferral? {
+        get { exception?.lastDeferral }
+        set { if newValue != lastDeferral { change { $0.lastDeferral = newValue } } }
     }
 
     /// Whether the recipient is kept, and its upstream has reported nothing about it.
-    var isUnconfirmed: Bool { keptSince != nil && !isDeferredByUpstream }
+    var isUnconfirmed: Bool { keptSince != nil && lastDeferral == nil }
 
     /// The upstreams that accepted the recipient and did not deliver it. They do not get it again.
     var failedUpstreams: [String] {

@@ -82,7 +82,7 @@ extension Node {
         guard shared.suppressions.index.mayHaveEntries, configuration.suppressions.check == .auto,
             submission.suppressedRecipients == nil
         else { return [] }
-        return submission.envelope.recipients.map { Suppression.key($0.description) }
+        return submission.envelope.recipients.flatMap { Suppression.keys($0.description) }
             .filter { shared.suppressions.index.mayContain($0) }
     }
 
@@ -111,10 +111,7 @@ extension Node {
     }
 
     private mutating func storedKeys(of address: Address) -> [String] {
-        var keys: [String] = []
-        let (own, domain) = (Suppression.key(address.description), Suppression.key("@" + address.domainKey))
-        if shared.suppressions.index.mayContain(own) { keys.append(own) }
-        if shared.suppressions.index.mayContain(domain) { keys.append(domain) }
-        return keys
+        (Suppression.keys(address.description) + Suppression.keys("@" + address.domainKey))
+            .filter { shared.suppressions.index.mayContain($0) }
     }
 }

@@ -24,13 +24,18 @@ extension Node {
         of address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
     ) -> Suppression? {
         guard maySuppress(stored) else { return nil }
-        let entry = suppression(key: Suppression.key(address.description), stored, at: now)
+        let entry = suppression(named: address.description, stored, at: now)
         if entry?.isAutomatic == false { return entry }
-        return suppression(key: Suppression.key("@" + address.domainKey), stored, at: now) ?? entry
+        return suppression(named: "@" + address.domainKey, stored, at: now) ?? entry
     }
 
     mutating func maySuppress(_ stored: StoredSuppressions) -> Bool {
         !stored.isEmpty || shared.records.has(kind: Suppression.kind)
+    }
+
+    private mutating func suppression(named name: String, _ stored: StoredSuppressions, at now: Now) -> Suppression? {
+        let entries = Suppression.keys(name).compactMap { suppression(key: $0, stored, at: now) }
+        return entries.first { !$0.isAutomatic } ?? entries.first
     }
 
     /// While the list is migrating from the cluster records to the store, an entry can be in both. The newer one wins.
@@ -73,7 +78,8 @@ extension Node {
         _ address: Address, cause: Suppression.Cause = .bounce, reason: String, upstream: String = "", user: String,
         expiry: Duration? = nil, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        guard configuration.suppressions.check != .off, address.bytes.count <= Suppression.maximumAddress,
+        guard configuration.suppressions.check != .off,
+            canonicalAddress(address.bytes).utf8.count <= Suppression.maximumAddress,
             !address.domain.isEmpty
         else { return }
         let until = now.wall + (expiry ?? configuration.suppressions.expiry)
@@ -179,7 +185,7 @@ extension Node {
             let address = queue[key].recipients[position].address
             var reply = submission.suppressedRecipients?[address]
             if submission.suppressedRecipients == nil,
-                let entry = suppression(key: Suppression.key(address.description), stored, at: now), entry.isAutomatic
+                let entry = suppression(named: address.description, stored, at: now), entry.isAutomatic
             {
                 reply = entry.refusal
             }

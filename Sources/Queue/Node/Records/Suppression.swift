@@ -43,9 +43,11 @@ package struct Suppression: Hashable, Sendable {
         self.until = until
     }
 
-    /// The record's key. It ignores case in the local part too: few systems are case-sensitive there, and mailing someone who has
-    /// complained does more harm than suppressing a different mailbox.
-    package static func key(_ address: String) -> String { prefix + address.lowercased() }
+    /// The key under which an entry is written.
+    package static func key(_ address: String) -> String { prefix + canonicalAddress(address) }
+
+    /// The keys to look up. Releases up to 0.3.0 stored an international address as it was spelled.
+    package static func keys(_ address: String) -> [String] { spellings(of: address).map { prefix + $0 } }
 
     /// Nil for a record that this version does not understand.
     package init?(_ record: ClusterRecord) {
@@ -65,7 +67,7 @@ package struct Suppression: Hashable, Sendable {
 
     package var write: RecordWrite {
         var texts = RecordTexts()
-        if address != address.lowercased() { texts[.address] = address }
+        if address != canonicalAddress(address) { texts[.address] = address }
         texts[.cause] = cause.rawValue
         texts[.reason] = String(reason.prefix(Suppression.maximumReason))
         texts[.by] = String(by.prefix(64))

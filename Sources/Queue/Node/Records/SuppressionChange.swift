@@ -11,7 +11,7 @@ package enum SuppressionChange: Sendable {
 
     package var keys: [String] {
         switch self {
-        case .add(let entry): [Suppression.key(entry.address)]
+        case .add(let entry): Suppression.keys(entry.address)
         case .withdraw(let keys): keys
         }
     }
@@ -20,7 +20,7 @@ package enum SuppressionChange: Sendable {
     package func effect(on existing: (String) -> Suppression?) -> (writes: [RecordWrite], note: Note)? {
         switch self {
         case .add(var entry):
-            if let old = existing(Suppression.key(entry.address)) {
+            if let old = keys.compactMap(existing).first {
                 // Extending the entry by a day or less is not worth a write to every disk of the cluster.
                 guard let end = old.until, let until = entry.until, end + .days(1) < until else { return nil }
                 // Extend an operator's entry instead of making it automatic, so that the address is still rejected at RCPT.

@@ -10,12 +10,20 @@ package struct Unsubscription: Hashable, Sendable {
 
     package var user: String
     package var list: String
-    /// In lower case.
+    /// In canonical form.
     package var address: String
 
     package init(user: String, list: String, address: String) {
         (self.user, self.list) = (user, list)
-        self.address = Address(parsed: Array(address.utf8)).withASCIIDomain.description.lowercased()
+        self.address = canonicalAddress(address)
+    }
+
+    /// The entry that releases up to 0.3.0 stored for a spelling with invisible characters; nil for any other spelling.
+    package func formerEntry(spelled spelling: String) -> Unsubscription? {
+        guard spelling.withoutInvisibles != spelling else { return nil }
+        var former = self
+        former.address = asciiSpelling(of: spelling)
+        return former == self ? nil : former
     }
 
     /// The key in the store. None of its parts can contain a tab.
@@ -50,7 +58,12 @@ extension Node {
         of addresses: [String], list: String, user: String, includingErased: Bool = true
     ) -> [String] {
         [list, MailingList.all]
-            .flatMap { list in addresses.map { Unsubscription(user: user, list: list, address: $0) } }
+            .flatMap { list in
+                addresses.flatMap { address in
+                    let entry = Unsubscription(user: user, list: list, address: address)
+                    return entry.formerEntry(spelled: address).map { [entry, $0] } ?? [entry]
+                }
+            }
             .filter {
                 shared.suppressions.index.mayContain(Unsubscription.prefix + $0.key)
                     || includingErased && shared.suppressions.index.mayContain(Unsubscription.prefix + $0.listKey)

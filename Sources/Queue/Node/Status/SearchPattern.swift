@@ -7,8 +7,8 @@ package struct SearchPattern: Sendable {
     private var kind = Kind.substring
     private let bytes: [UInt8]
     private let isASCII: Bool
-    /// The pattern with its international domain in Punycode, because the address may have been queued in that form.
-    private var encoded: [UInt8]?
+    /// The canonical form of a whole address or domain.
+    private var canonical: [UInt8]?
 
     package init(substring text: String) {
         bytes = Array(text.lowercased().utf8)
@@ -23,18 +23,19 @@ package struct SearchPattern: Sendable {
             kind = .whole
         } else if let at = bytes.lastIndex(of: UInt8(ascii: "@")), at < bytes.count - 1 {
             kind = at == 0 ? .suffix : .whole
-            if !isASCII, let domain = asciiDomain(String(decoding: bytes[(at + 1)...], as: UTF8.self)) {
-                encoded = Array(bytes[...at]) + Array(domain.utf8)
-            }
+            canonical = Array(canonicalAddress(text).utf8)
         }
     }
 
     package func matches(_ text: String) -> Bool { matches(Array(text.utf8)) }
 
     func matches(_ original: [UInt8]) -> Bool {
+        if let canonical {
+            let isInternational = original.contains { $0 >= 0x80 }
+            return matches(isInternational ? Array(canonicalAddress(original).utf8) : original, against: canonical)
+        }
         // Skip Unicode case folding for an ASCII pattern: it allocates, and this runs for every message in the queue.
         let text = isASCII ? original : Array(String(decoding: original, as: UTF8.self).lowercased().utf8)
-        if let encoded, matches(text, against: encoded) { return true }
         return matches(text, against: bytes)
     }
 

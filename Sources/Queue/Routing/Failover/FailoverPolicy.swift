@@ -131,6 +131,20 @@ package enum FailoverPolicy {
     // MARK: Reports after the 250
 
     /// The cause of a reported failure that is specific to the upstream; nil if another upstream would fare no better.
+    ///
+    /// - Parameter meaning: The meaning of the receiver's reply, if the report has one.
+    package static func cause(ofReport reply: Reply, typed type: ReportedCause?, _ meaning: Classification?) -> Failure
+        .Cause?
+    {
+        switch type {
+        case .account: .permission
+        case .sender: .sender
+        // Providers also call it a block when the receiver objects to the content or to the recipient.
+        case .block where meaning.map({ $0.against == .nothing || $0.against.isThrottling }) ?? true: .block
+        default: meaning.flatMap { cause(ofReport: reply, $0) }
+        }
+    }
+
     package static func cause(ofReport reply: Reply, _ meaning: Classification) -> Failure.Cause? {
         switch meaning.against {
         case .upstream: .block

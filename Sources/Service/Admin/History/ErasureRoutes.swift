@@ -52,7 +52,8 @@ extension AdminAPI {
             ("from", address, "cancelled", "cancelled messages from this address, while they can be restored"),
             ("from", "<>", "", "queued bounces, which may quote this address"),
         ]
-        for (name, value, state, what) in queued {
+        // A search of the queue finds every spelling.
+        for (name, value, state, what) in queued where address == canonicalAddress(address) {
             remains += await look(in: "the queue") { () throws(ServiceError) in
                 let filter = [(name: name, value: value), (name: "state", value: state)].filter { !$0.value.isEmpty }
                 let count = try await QueueService(services).list(.init(query: filter), ids: [], limit: 1).matched
@@ -63,11 +64,11 @@ extension AdminAPI {
         remains += await look(in: "the suppression list") { () throws(ServiceError) in
             // Ignore a suppression of the whole domain, because that entry does not contain the address.
             let entry = try await SuppressionService(services, for: caller).find(address)
-            guard asciiSpelling(of: entry.address) == asciiSpelling(of: address) else { return nil }
-            return "a suppression list entry: baton suppressions remove \(quoted)"
+            guard canonicalAddress(entry.address) == canonicalAddress(address) else { return nil }
+            return "a suppression list entry: baton suppressions remove \(entry.address.lowercased().shellQuoted)"
         }
         remains += await look(in: "store/store.db") { () throws(ServiceError) in
-            try await SuppressionSource(services).hasEnded(Suppression.key(address), at: services.state.time())
+            try await SuppressionSource(services).hasEnded(Suppression.prefix + address, at: services.state.time())
                 ? "the address of a removed or expired suppression in store/store.db, which keeps it from returning"
                 : nil
         }

@@ -105,9 +105,8 @@ extension MailQuery {
             guard pattern.contains(bytes: "@") else {
                 return pattern == "<>" ? address.isEmpty : address.contains(bytes: pattern)
             }
-            return spellings(of: pattern).contains {
-                pattern.hasPrefix(bytes: "@") ? address.hasSuffix($0) : address == $0
-            }
+            let (wanted, found) = (canonicalAddress(pattern), canonicalAddress(address))
+            return wanted.hasPrefix(bytes: "@") ? found.hasSuffix(wanted) : found == wanted
         }
         guard let time = WallTime(rfc3339: mail.at), since <= time, time <= until, user ?? mail.name == mail.name else {
             return false

@@ -26,7 +26,7 @@ extension CampaignService {
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         if let address {
-            let found = try await store.contacts([list.id(of: address)], in: list).values.compactMap(\.self)
+            let found = try await store.contacts(list.ids(of: address), in: list).values.compactMap(\.self)
             return ContactsAnswer(contacts: try await store.describe(found, in: list))
         }
         let page = try await store.page(of: list, after: after, limit: min(limit, Self.maximumPage))
@@ -78,10 +78,11 @@ extension CampaignService {
         try await services.waitForStore()
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
-        let ids = try addresses.map { text throws(ServiceError) in list.id(of: try Parse.mailbox(text, "emails")) }
+        let ids = try addresses.map { text throws(ServiceError) in list.ids(of: try Parse.mailbox(text, "emails")) }
+            .flatMap(\.self)
         var change = ContactsChange(key: list.key)
         change.removed = try await store.remove(ids, from: list.collection, dryRun: dryRun)
-        change.unchanged = addresses.count - change.removed
+        change.unchanged = max(0, addresses.count - change.removed)
         if !dryRun { try await confirm(change.removed, in: list, store) }
         return change
     }

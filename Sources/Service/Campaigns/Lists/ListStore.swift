@@ -20,6 +20,8 @@ struct ListID: Codable, Hashable, Sendable {
     var collection: String { ListID.collectionPrefix + entryKey }
 
     func id(of address: String) -> String { Contact.id(of: address, key: key) }
+    /// Includes the id under which an earlier release may have stored the address.
+    func ids(of address: String) -> [String] { Contact.ids(of: address, key: key) }
 }
 
 extension ListID {
@@ -163,10 +165,10 @@ struct ListStore: Sendable {
 
     /// Removes an address from all lists, with the times of its opens and clicks.
     func erase(_ address: String) async throws(ServiceError) {
-        for list in stored { _ = try await remove([list.id(of: address)], from: list.collection) }
+        for list in stored { _ = try await remove(list.ids(of: address), from: list.collection) }
         for collection in store.status.counts.keys {
             guard let key = ContactActivity.key(ofCollection: collection) else { continue }
-            _ = try await remove([Contact.id(of: address, key: key)], from: collection)
+            _ = try await remove(Contact.ids(of: address, key: key), from: collection)
         }
     }
 

@@ -96,7 +96,7 @@ struct Selection: Sendable {
             while let after = next, after.hasPrefix(bytes: prefix) {
                 let page = try await Unsubscriptions(store: store).scan(after: after, containing: "", limit: 2000)
                 for (subject, _) in page.entries where subject.listKey == prefix {
-                    ids.insert(list.id(of: subject.address))
+                    ids.formUnion(list.ids(of: subject.address))
                 }
                 next = page.next
             }

@@ -46,8 +46,9 @@ extension MailEvent {
         guard kind != .accepted else { return [(subject, tracked)] }
         guard let kind = MailNote.Kind(rawValue: report?.kind ?? kind.rawValue) else { return [] }
         var note = MailNote(kind, at: report?.time ?? time, heard: time)
+        note.upstream = upstream
         if kind.isReport {
-            (note.upstream, note.code) = (upstream, code)
+            note.code = code
             note.text = [enhanced, reply].filter { !$0.isEmpty }.joined(separator: " ")
             if let report {
                 (note.source, note.host, note.node) = (report.source, report.host, report.node)

@@ -3,6 +3,7 @@ internal import Node
 package import NodeServices
 package import Primitives
 internal import Relay
+internal import SMTP
 internal import SQLiteDatabase
 
 /// `GET /api/v1/unsubscribes`, sorted by user, list and address.
@@ -64,9 +65,7 @@ package struct UnsubscribeService: Service {
     {
         var answer = UnsubscribesAnswer(unsubscribes: [])
         guard await services.state.eventServices() != nil else { return answer }
-        // Domains are stored in their ASCII form.
-        let isInternational = match.contains(bytes: "@") && match.utf8.contains { $0 >= 0x80 }
-        let part = isInternational ? Unsubscription(user: "", list: "", address: match).address : match.lowercased()
+        let part = canonicalAddress(match)
         let prefix = user.map { "\($0)\t" + (list.map { "\($0)\t" } ?? "") } ?? ""
         answer.next = after ?? prefix
         // Each step examines a bounded number of entries, so a sparse filter may give a short page.
@@ -106,6 +105,9 @@ package struct UnsubscribeService: Service {
                 }
                 let subject = try Unsubscription(entry)
                 entries[subject] = OptOut(origin, at: entry.time ?? now).following(entries[subject])
+                if !isAdding, let former = subject.formerEntry(spelled: entry.address) {
+                    entries[former] = entries[subject]
+                }
             } catch {
                 change.refused.append(.init(index: index, text: error.text))
             }
@@ -117,7 +119,7 @@ package struct UnsubscribeService: Service {
         let all = entries.map { (subject: $0.key, optOut: $0.value.following(present[$0.key])) }
         let changed = all.filter { present[$0.subject] != (isAdding ? $0.optOut : nil) }
         (change.changed, change.unchanged) = (
-            changed.count, asked.unsubscribes.count - change.refused.count - changed.count
+            changed.count, max(0, asked.unsubscribes.count - change.refused.count - changed.count)
         )
         guard asked.dryRun != true, !entries.isEmpty else { return change }
         // If the local store may be stale, write all entries, including those that appear unchanged.

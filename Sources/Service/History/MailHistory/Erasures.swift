@@ -186,7 +186,7 @@ package final class Erasures: Sendable {
 
     package func entry(for address: String, at time: WallTime, key: String? = nil) -> Entry {
         let key = key ?? currentKey
-        return Entry(hash: Erasures.hash(asciiSpelling(of: address), key: key), time: time.milliseconds, key: key)
+        return Entry(hash: Erasures.hash(canonicalAddress(address), key: key), time: time.milliseconds, key: key)
     }
 
     package static func hash(_ address: String, key: String) -> String {
@@ -196,8 +196,8 @@ package final class Erasures: Sendable {
     /// The time of the latest erasure of this address; nil if it was never erased.
     func time(of address: String) -> WallTime? {
         guard address.contains(bytes: "@") else { return nil }
-        // Older entries hashed a Unicode domain as it was written.
-        let spellings: Set = [asciiSpelling(of: address), address.lowercased()]
+        // Older entries hashed the address as it was spelled.
+        let spellings = spellings(of: address)
         let hashes = state.withLock { $0.keys }.flatMap { key in spellings.map { Erasures.hash($0, key: key) } }
         return state.withLock { state in hashes.compactMap { state.entries[$0]?.time }.max() }
             .map { WallTime(milliseconds: $0) }

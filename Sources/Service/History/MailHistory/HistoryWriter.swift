@@ -2,6 +2,7 @@ internal import Glibc
 package import Journal
 package import Primitives
 package import Routing
+internal import SMTP
 
 /// Turns journal frames into history rows and totals (`architecture.md`, 'History').
 ///
@@ -217,7 +218,7 @@ package final class HistoryWriter {
     // MARK: Messages
 
     private func accepted(_ accept: AcceptRecord, _ subject: String, in day: DayFile) throws(DatabaseError) {
-        let sender = accept.reversePath.map { String(lowercasing: $0[...]) } ?? ""
+        let sender = accept.reversePath.map { String(lowercasing: $0[...]).withoutInvisibles } ?? ""
         let messageID = String(decoding: accept.messageIDField.prefix(255), as: UTF8.self)
         // An archive copy belongs to no user, so that API keys do not see it.
         let ownCount = accept.ownRecipientCount
@@ -229,8 +230,8 @@ package final class HistoryWriter {
             }
             let at = recipient.lastIndex(of: 0x40) ?? recipient.endIndex
             var row = MailRow(
-                id: accept.id, recipient: UInt32(index), local: String(lowercasing: recipient[..<at]),
-                domain: String(lowercasing: recipient[at...].dropFirst()), sender: sender,
+                id: accept.id, recipient: UInt32(index), local: String(lowercasing: recipient[..<at]).withoutInvisibles,
+                domain: String(lowercasing: recipient[at...].dropFirst()).withoutInvisibles, sender: sender,
                 user: index < ownCount ? accept.user : "", size: accept.size, messageID: messageID, subject: subject,
                 changed: accept.id.ulid.time,
                 isReport: accept.concerns != nil || accept.reversePath == nil && accept.clientAddress == "baton")
@@ -243,7 +244,7 @@ package final class HistoryWriter {
         }
     }
 
-    private func ended(_ result: RecipientResult, _ outcome: OutcomeRecord, in day: DayFile) throws(DatabaseError) {
+    private func ended(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile) throws(DatabaseError) {
         try day.change(outcome.message, result.recipient) { row in
             guard !row.state.isFinal else { return false }
             let isFirstDeferral = !row.wasDeferred

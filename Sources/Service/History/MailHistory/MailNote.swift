@@ -1,4 +1,5 @@
 package import Primitives
+internal import SMTP
 
 /// A fact about one recipient that is stored apart from its `MailRow`: an upstream's report, a tag, an open or a click.
 ///
@@ -26,8 +27,11 @@ package struct MailNote: Codable, Hashable, Sendable {
         package let address: String
 
         package init(_ message: MessageID, _ address: String) {
-            (self.message, self.address) = (message, address.lowercased())
+            (self.message, self.address) = (message, address.lowercased().withoutInvisibles)
         }
+
+        /// Rows from releases up to 0.3.0 may have invisible characters.
+        fileprivate init(_ row: MailRow) { (message, address) = (row.id, row.address.lowercased()) }
     }
 
     package typealias Addressed = (subject: Subject, note: MailNote)
@@ -88,7 +92,7 @@ extension MailRow {
     package var opens: Int { max(notes(.opened).count, min(1, notes(.clicked).count)) }
 
     var isTagged: Bool { notes(.tracked).contains { $0.text.contains(bytes: "tags") } }
-    var noteSubject: MailNote.Subject { MailNote.Subject(id, address) }
+    var noteSubject: MailNote.Subject { MailNote.Subject(self) }
 }
 
 extension MailNote {

@@ -82,7 +82,11 @@ struct DaySearch {
                     let domains = try keys(of: spellings(of: "@" + name).map { String($0.unicodeScalars.dropFirst()) })
                 else { return nil }
                 add("domain IN (\(domains))")
-                if !local.isEmpty { add("local = ?", .text(local)) }
+                if local != local.withoutInvisibles {
+                    add("local IN (?, ?)", .text(local), .text(local.withoutInvisibles))
+                } else if !local.isEmpty {
+                    add("local = ?", .text(local))
+                }
             } else {
                 add(
                     "(local LIKE ? ESCAPE '\\' OR domain IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\'))",

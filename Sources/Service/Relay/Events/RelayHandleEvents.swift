@@ -45,7 +45,8 @@ extension NodeHost {
                 && report.notes.contains { $0.kind == .resent && !reporting.contains($0.upstream) }
             // Senders must not learn of the archive copy.
             let isArchive = policy.isArchive(Address(parsed: report.record.recipient))
-            if isRepeated || isArchive || report.record.isSuperseded || report.event.isUnattributed {
+            let isDoubtful = event.kind == .unsubscribed && !report.isCertain
+            if isRepeated || isDoubtful || isArchive || report.record.isSuperseded || report.event.isUnattributed {
                 event.kind = .relayed
             }
             return event
@@ -72,6 +73,7 @@ extension MailEvent {
             case .deferred: .deferred
             case .bounced: .bounced
             case .complained: .complained
+            case .unsubscribed: .unsubscribed
             }
         self.init(
             kind, of: MessageFacts(record.message, user: user, flags: .partial),
@@ -84,8 +86,26 @@ extension MailEvent {
         (report.source, report.host, report.node) = (record.source, record.remoteHost, node)
         report.isSuperseded = record.isSuperseded
         self.report = report
-        if kind == .bounced {
-            cause = Cause(bounce: text, code: record.code, enhanced: enhanced, isCalledHard: record.isHardBounce)
+        if kind == .unsubscribed { detail = MailingList.all }
+        guard kind == .bounced else { return }
+        cause = Cause(of: record)
+        if record.cause?.isRemembered == true { self.kind = .suppressed }
+    }
+}
+
+extension MailEvent.Cause {
+    fileprivate init(of bounce: FeedbackRecord) {
+        let hasReply = bounce.cause?.readsReply(hasCodes: bounce.code != nil || bounce.enhanced != nil) ?? true
+        switch bounce.cause {
+        case .earlierBounce: self = .suppression
+        case .earlierComplaint: self = .complaint
+        case .earlierUnsubscribe: self = .unsubscribe
+        case let cause where hasReply && cause?.mayBeHard != false:
+            self.init(
+                bounce: String(decoding: bounce.text, as: UTF8.self), code: bounce.code,
+                enhanced: bounce.enhanced?.description ?? "",
+                isCalledHard: cause == .address)
+        case let cause: self = cause == .address ? .hard : .soft
         }
     }
 }

@@ -20,7 +20,9 @@ extension FeedbackDesk {
             if event.isUnattributed { names += (0..<ReceivedReport.maximumRecipients).map { .index(tag.message, $0) } }
         }
         if let id = event.sentID { names.append(.message(id)) }
-        if !event.remoteID.isEmpty { names.append(.remoteID(event.remoteID, upstream: upstream)) }
+        if !event.remoteID.isEmpty {
+            names += [.remoteID(event.remoteID, upstream: upstream), .transaction(event.remoteID, upstream: upstream)]
+        }
         if !event.messageID.isEmpty { names.append(.messageID(event.messageID, upstream: upstream)) }
         return state.withLock { state -> SentIndex.Sent? in
             for name in names {
@@ -44,8 +46,11 @@ extension FeedbackDesk {
             guard (try? await Task.sleep(for: .milliseconds(50))) != nil else { break }
             found = findAll()
         }
+        let byTransaction = namesTransactions(upstream)
         let queries = found.indices.filter { found[$0].sent == nil && !found[$0].isInFlight }
-            .flatMap { index in events[index].queries(at: Clock.wall()).map { (index: index, query: $0) } }
+            .flatMap { index in
+                events[index].queries(byTransaction: byTransaction, at: Clock.wall()).map { (index: index, query: $0) }
+            }
         guard !queries.isEmpty, mail.isKept else { return found }
         // The history may lag, but that is harmless: unmatched reports are deferred while the sending node is unreachable.
         let rows = await lookUp { history throws(DatabaseError) in try history.find(each: queries.map(\.query)) }
@@ -63,18 +68,26 @@ extension FeedbackDesk {
                     message: $0.id, journal: nil, recipient: Int($0.recipient), at: $0.changed, isOwn: false,
                     user: $0.user)
             }
+            if let row, row.size > 0, row.address != canonicalAddress(events[index].recipient) {
+                found[index].sent?.spelling = Array(row.address.utf8)
+            }
         }
         return found
     }
 
+    private func namesTransactions(_ upstream: String) -> Bool {
+        settings.withLock { $0.forms[upstream]?.namesTransactions == true }
+    }
+
     private func isInFlight(_ event: ReportedEvent, _ upstream: String) -> Bool {
-        let (message, address) = (event.tag?.message ?? event.sentID, event.recipient.lowercased())
+        let (message, address) = (event.tag?.message ?? event.sentID, canonicalAddress(event.recipient))
+        let isAnyRecipient = address.isEmpty && namesTransactions(upstream)
         let (all, now) = (state.withLock { $0.inFlight }, Clock.instant())
         return all.contains { key, flight in
             guard flight.upstream == upstream, now - flight.since < FeedbackDesk.longestTransaction else {
                 return false
             }
-            return message.map { $0 == key.message } ?? (String(lowercasing: flight.address[...]) == address)
+            return message.map { $0 == key.message } ?? (isAnyRecipient || canonicalAddress(flight.address) == address)
         }
     }
 
@@ -92,9 +105,13 @@ extension FeedbackDesk {
 
 extension ReportedEvent {
     /// Returns one history query for each identifier in the event, the most reliable first.
-    fileprivate func queries(at now: WallTime) -> [MailQuery] {
+    fileprivate func queries(byTransaction: Bool, at now: WallTime) -> [MailQuery] {
         var query = MailQuery()
         (query.limit, query.since) = (10, now + (Duration.zero - SentIndex.lifetime))
+        if byTransaction, !remoteID.isEmpty {
+            query.queueID = remoteID
+            return [query]
+        }
         if let index = tag?.recipient {
             query.recipients = [UInt32(clamping: index)]
         } else if recipient.split(atLast: "@")?.before.isEmpty == false {

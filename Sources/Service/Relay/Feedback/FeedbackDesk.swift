@@ -103,7 +103,7 @@ package final class FeedbackDesk: Sendable {
 
     package struct CountKey: Hashable, Sendable {
         package var upstream: String
-        /// A `FeedbackKind`, `unmatched` or `forged`.
+        /// A `FeedbackKind`, `unmatched`, `unknown`, `forged` or `malformed`.
         package var event: String
     }
 
@@ -200,6 +200,9 @@ package final class FeedbackDesk: Sendable {
         guard let form else { return names }
         if !isTagged, form.namesMessages { names.append(.message(sent.message)) }
         let remoteID = SpokenReply.remoteID(ofAccepting: reply[...])
+        if form.namesTransactions, let remoteID {
+            return names + [.transaction(String(decoding: remoteID, as: UTF8.self), upstream: upstream)]
+        }
         if form != .mailgun, let remoteID {
             names.append(.remoteID(String(decoding: remoteID, as: UTF8.self), upstream: upstream))
         }

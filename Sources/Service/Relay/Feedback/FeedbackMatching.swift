@@ -26,7 +26,9 @@ extension FeedbackDesk {
             }
         }
         var taken = await write(own, batch)
-        for part in batch.parts(of: others) { taken.add(await takeWithPeers(part, batch)) }
+        // Nodes of 0.3.0 refuse a whole request that contains an unsubscribe.
+        let groups = [others.filter { $0.kind != .unsubscribed }, others.filter { $0.kind == .unsubscribed }]
+        for part in groups.flatMap(batch.parts) { taken.add(await takeWithPeers(part, batch)) }
         count("unmatched", at: upstream, taken.unmatched)
         if taken.unmatched == events.count { proofs.unmatched(events.map(\.recipient), at: upstream, Clock.instant()) }
         return taken
@@ -38,9 +40,12 @@ extension FeedbackDesk {
         var header: [UInt8]
         var quote: String?
 
-        func record(_ event: ReportedEvent, of message: MessageID) -> FeedbackRecord {
-            FeedbackRecord(
-                message: message, recipient: Array(event.recipient.utf8), upstream: upstream, event: event,
+        func record(_ event: ReportedEvent, of message: MessageID, _ sent: SentIndex.Sent? = nil) -> FeedbackRecord {
+            // A delivery without a `spelling` went to an ASCII address.
+            let isRespelled = sent != nil && event.recipient.utf8.contains { $0 >= 0x80 }
+            let reported = isRespelled ? canonicalAddress(event.recipient) : event.recipient
+            return FeedbackRecord(
+                message: message, recipient: sent?.spelling ?? Array(reported.utf8), upstream: upstream, event: event,
                 heard: Clock.wall(), source: source)
         }
 
@@ -149,10 +154,10 @@ extension FeedbackDesk {
             searches
             ? await search(events, batch.upstream) : events.map { (sent: find($0, batch.upstream), isInFlight: false) }
         return zip(events, found).map { event, found in
-            let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0) }
+            let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0, found.sent) }
             return PeerFeedback.Match(
                 knowledge: found.sent.map { $0.isOwn ? .own : .copy } ?? .none,
-                isHeard: record.map { record in state.withLock { $0.hasStored(record) } } ?? false,
+                isHeard: record.map(isSettled) ?? false,
                 isInFlight: found.isInFlight)
         }
     }

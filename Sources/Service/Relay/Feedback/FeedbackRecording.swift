@@ -16,6 +16,8 @@ struct MatchedReport: Sendable {
     var envelope: SentHistory.Envelope?
     /// The history's notes on this recipient of the message.
     var notes: [MailNote] = []
+    /// A further deferral is not recorded, but the kept copy notes it: the last one explains an expiry.
+    var isRepeat = false
 
     var subject: MailNote.Subject { .init(record.message, String(decoding: record.recipient, as: UTF8.self)) }
     var user: String { sent?.user ?? envelope?.user ?? "" }
@@ -29,12 +31,8 @@ struct MatchedReport: Sendable {
 
     /// Whether what failed is a member of a group, or a forwarding address. The recipient itself may have worked.
     var isOfOtherAddress: Bool {
-        func spelling(_ address: [UInt8]) -> String {
-            String(decoding: (try? Address(path: address))?.withASCIIDomain.bytes ?? address, as: UTF8.self)
-                .lowercased()
-        }
-        return record.kind != .delivered && !event.finalRecipient.isEmpty
-            && spelling(Array(event.finalRecipient.utf8)) != spelling(record.recipient)
+        record.kind != .delivered && !event.finalRecipient.isEmpty
+            && canonicalAddress(event.finalRecipient) != canonicalAddress(record.recipient)
     }
 
     /// The report as an input event for the `Node` state machine.
@@ -44,8 +42,8 @@ struct MatchedReport: Sendable {
             code: record.code, enhanced: record.enhanced, text: record.text,
             // Any recipient can forge a mailed report, so the node must not learn mail hosts from it.
             remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
-        (lesson.isHardBounce, lesson.user, lesson.sentAt) = (record.isHardBounce, user, sent?.at)
-        lesson.endsListMail = endsListMail
+        (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sent?.at)
+        lesson.endsListMail = optOut != nil
         (lesson.journal, lesson.client) = (sent?.journal, sent?.client ?? "")
         return lesson
     }
@@ -54,6 +52,9 @@ struct MatchedReport: Sendable {
     var index: Int? {
         isCertain ? sent?.recipient ?? event.tag?.recipient ?? envelope?.index(of: record.recipient) : nil
     }
+
+    /// `index`, if the report concerns the kept copy. An unsubscribe does not, since a resend checks for one.
+    var claimedIndex: Int? { record.kind == .unsubscribed ? nil : index }
 }
 
 /// Records matched reports on this node.
@@ -69,13 +70,13 @@ extension FeedbackDesk {
             return taken
         }
         let reserved = await reserve(await identify(events, batch, &taken), &taken)
-        defer { state.withLock { $0.unstored.subtract(reserved.map { EventKey($0.record) }) } }
+        defer { state.withLock { $0.unstored.subtract(reserved.filter { !$0.isRepeat }.map { EventKey($0.record) }) } }
         var reports: [MatchedReport] = []
         func postpone(_ reports: [MatchedReport], _ reason: String) {
             state.withLock { state in for report in reports { state.heard.remove(report.record) } }
             taken.tryAgain = reason
         }
-        for (var report, verdict) in zip(reserved, await settle(reserved, batch)) {
+        for (var report, verdict) in zip(reserved, await settle(reserved, batch)) where !report.isRepeat {
             switch verdict {
             case .resent: report.record.isSuperseded = true
             case .stands: break
@@ -87,8 +88,8 @@ extension FeedbackDesk {
                 postpone([report], "the node that keeps the message cannot act on the report now")
                 continue
             }
-            // A complaint is never superseded: the recipient did receive a copy, whichever upstream sent it.
-            if report.record.kind == .complained { report.record.isSuperseded = false }
+            // A complaint or an unsubscribe is never superseded: the recipient did receive a copy, whichever upstream sent it.
+            if report.record.kind.isByRecipient { report.record.isSuperseded = false }
             if let notice = notice(for: report, batch), await !outlets.tellSender(notice) {
                 postpone([report], "this node cannot record feedback now")
             } else {
@@ -121,14 +122,15 @@ extension FeedbackDesk {
                 taken.unmatched += 1
                 continue
             }
-            var record = batch.record(event, of: message)
-            guard !state.withLock({ $0.hasStored(record) }) else {
+            var record = batch.record(event, of: message, sent)
+            guard !isSettled(record) else {
                 taken.known += 1
                 continue
             }
             let needsEnvelope =
-                tellsSender(of: event, batch) || sent == nil || event.tag?.recipient != nil || event.recipient.isEmpty
-                || event.kind == .complained
+                tellsSender(of: event, batch) || sent == nil || event.tag?.recipient != nil || event.isUnattributed
+                || record.recipient.isEmpty
+                || event.kind == .complained || event.cause == .earlierComplaint
             // Search for the envelope once per message. Retry a failed search only if `sent` now says which journal to read.
             if needsEnvelope, envelopes[message].map({ $0 == nil && sent?.journal != nil }) ?? true {
                 envelopes[message] = .some(
@@ -152,10 +154,16 @@ extension FeedbackDesk {
                 taken.unmatched += 1
             }
         }
-        return reports
+        // A provider's batch is in no particular order.
+        return reports.sorted { $0.record.at < $1.record.at }
     }
 
-    /// Returns the reports that are new, and reserves them against concurrent duplicates.
+    /// Whether a repetition of this report needs no work.
+    func isSettled(_ record: FeedbackRecord) -> Bool {
+        record.kind != .deferred && state.withLock { $0.hasStored(record) }
+    }
+
+    /// Returns further deferrals and the reports that are new, and reserves the latter against concurrent duplicates.
     private func reserve(_ reports: [MatchedReport], _ taken: inout Taken) async -> [MatchedReport] {
         let earlier = reports.filter { !isFromThisProcess($0.sent) }
         if !earlier.isEmpty {
@@ -188,7 +196,11 @@ extension FeedbackDesk {
                     return taken.tryAgain = "an earlier request with the same event is still in progress"
                 }
                 defer { state.heard.add(record) }
-                guard !isNoted, !state.heard.knows(record) else { return taken.known += 1 }
+                guard !isNoted, !state.heard.knows(record) else {
+                    report.isRepeat = true
+                    if record.kind == .deferred { new.append(report) }
+                    return taken.known += 1
+                }
                 state.unstored.insert(key)
                 reserved.insert(key)
                 new.append(report)
@@ -221,7 +233,8 @@ extension FeedbackDesk {
         let elsewhere = reports.indices.filter { index in
             if case .askOwner = verdicts[index] { return true }
             // A node that did not send the message may have no replica of its journal.
-            return verdicts[index] == .notKept && reports[index].index != nil && reports[index].sent?.isOwn != true
+            return verdicts[index] == .notKept && reports[index].claimedIndex != nil
+                && reports[index].sent?.isOwn != true
         }
         guard let peers = state.withLock({ $0.peers }) else { return verdicts }
         var rest = elsewhere[...]
@@ -243,7 +256,7 @@ extension FeedbackDesk {
 
     func settleHere(_ reports: [MatchedReport]) async -> [KeptVerdict] {
         let claims = reports.map { report in
-            report.index.map {
+            report.claimedIndex.map {
                 DeliveryClaim(
                     report.lesson, message: report.record.message, recipient: $0, journal: report.sent?.journal,
                     mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)

@@ -74,7 +74,7 @@ struct WireEvent: Codable {
     var remoteHost: String
     /// Older nodes omit these fields.
     var isOnlyRecorded, isHardBounce: Bool?
-    var finalRecipient: String?
+    var finalRecipient, cause: String?
     /// For `settle` only: the recipient's index in the message `sentID`. `sentAt` is the time of the upstream's `250`.
     var index: UInt32?
     var sentAt: Int64?
@@ -96,7 +96,8 @@ struct WireEvent: Codable {
         text = event.text
         remoteHost = event.remoteHost
         isOnlyRecorded = event.isOnlyRecorded ? true : nil
-        isHardBounce = event.isHardBounce ? true : nil
+        isHardBounce = event.cause == .address ? true : nil
+        cause = event.cause?.rawValue
         finalRecipient = event.finalRecipient.isEmpty ? nil : event.finalRecipient
     }
 
@@ -132,7 +133,8 @@ struct WireEvent: Codable {
         event.text = text
         event.remoteHost = remoteHost
         event.isOnlyRecorded = isOnlyRecorded ?? false
-        event.isHardBounce = isHardBounce ?? false
+        event.cause =
+            cause.map { ReportedCause(rawValue: $0) ?? .unspecified } ?? (isHardBounce == true ? .address : nil)
         event.finalRecipient = finalRecipient ?? ""
         return event
     }

@@ -58,7 +58,7 @@ extension FeedbackDesk {
         let loop = host.loop
         start(
             Outlets(
-                learn: { event in loop.post { _ in host.feed(.feedback(event)) } },
+                learn: { host.learn($0) },
                 tellSender: { [self] notice in
                     let settings = settings.withLock { $0 }
                     return await withUnsafeContinuation { continuation in
@@ -74,7 +74,7 @@ extension FeedbackDesk {
                 },
                 log: { record in host.log.log("feedback", .info, record.fields) },
                 publish: { [me] reports in
-                    if let failure = await host.unsubscribeComplainants(of: reports) { return failure }
+                    if let failure = await host.unsubscribe(after: reports) { return failure }
                     return await host.record(reports, on: me)
                 },
                 settle: { claims in
@@ -93,6 +93,7 @@ extension FeedbackRecord {
             .init("id", message.description), .init("to", String(decoding: recipient, as: UTF8.self)),
             .init("upstream", upstream), .init("event", kind.rawValue), .init("by", source),
         ]
+        if let cause { fields.append(.init("cause", cause.rawValue)) }
         if let code { fields.append(.init("code", "\(code)")) }
         if let enhanced { fields.append(.init("enhanced", enhanced.description)) }
         if !text.isEmpty { fields.append(.init("reply", String(decoding: text, as: UTF8.self))) }

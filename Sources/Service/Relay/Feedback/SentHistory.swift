@@ -117,7 +117,7 @@ extension SentHistory.Envelope {
         options = record.options
         user = record.user
         hasList = !StoredField.list.values(in: record.headerFields).isEmpty
-        indices = Dictionary(recipients.enumerated().map { (String(lowercasing: $1[...]), $0) }, uniquingKeysWith: min)
+        indices = Dictionary(recipients.enumerated().map { (canonicalAddress($1), $0) }, uniquingKeysWith: min)
     }
 
     /// Whether the sender wants a failure notice for this recipient, or for any recipient if this one is unknown.
@@ -130,5 +130,5 @@ extension SentHistory.Envelope {
         index(of: recipient).map { options.recipient($0) } ?? RecipientOptions()
     }
 
-    func index(of recipient: [UInt8]) -> Int? { indices[String(lowercasing: recipient[...])] }
+    func index(of recipient: [UInt8]) -> Int? { indices[canonicalAddress(recipient)] }
 }

@@ -3,7 +3,7 @@ package import Primitives
 /// When and how an address came to be excluded from a list's mail (`store.md`, 'Unsubscribes').
 package struct OptOut: Hashable, Sendable {
     package enum Origin: String, CaseIterable, Sendable {
-        /// The recipient used the unsubscribe page, or the mailbox provider's unsubscribe button.
+        /// The recipient used the unsubscribe page or the mailbox provider's button, or unsubscribed at an upstream.
         case recipient
         case complaint
         case `operator`

@@ -65,6 +65,8 @@ package final class FeedbackAPI: HTTPService {
         case .mailgun:
             return await record(MailgunEvents.read(given, secret: proof.secret, at: Clock.wall()), request, upstream)
         case .postmark: return await record(PostmarkEvents.read(given, secret: proof.secret), request, upstream)
+        case .resend:
+            return await record(ResendEvents.read(given, key: proof.secret, at: Clock.wall()), request, upstream)
         case .plain:
             let reading = PlainEvents.read(given, secret: proof.secret, tags: desk.tags, at: Clock.wall())
             return await record(reading, request, upstream)
@@ -85,7 +87,11 @@ package final class FeedbackAPI: HTTPService {
         switch reading {
         case .forged(let why): return refuse(request, upstream, 403, why.truncated(toBytes: 1000))
         case .malformed(let why): return refuse(request, upstream, 400, why.truncated(toBytes: 1000))
-        case .events(let events, let others):
+        case .events(let events, let others, let unknown):
+            desk.count("unknown", at: upstream, unknown.count)
+            for type in Set(unknown).sorted().prefix(10) {
+                log.log("feedback-unknown", .warning, [.init("upstream", upstream), .init("type", type)])
+            }
             let taken = await desk.record(events, upstream: upstream, source: "event")
             if let reason = taken.tryAgain { return .error(503, "try again: \(reason)") }
             return .json(Answer(new: taken.new, known: taken.known, unmatched: taken.unmatched, ignored: others))

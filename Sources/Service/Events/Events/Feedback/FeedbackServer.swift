@@ -82,6 +82,13 @@ package final class FeedbackServer: Sendable {
                     throw HTTPServerError(text: "\(name).secretFile: \(error.text)")
                 }
             }
+            if feedback.form == .resend {
+                guard let key = ResendEvents.key(in: proof.secret) else {
+                    throw HTTPServerError(
+                        text: "\(name).secretFile: expected the webhook's signing secret, which begins with whsec_")
+                }
+                proof.secret = key
+            }
             if let file = feedback.publicKeyFile {
                 proof.key = PublicKey.publicKey(text: Array(try text(of: file, "\(name).publicKeyFile").utf8))
                 guard proof.key != nil else {

@@ -15,4 +15,9 @@ struct DirectRunTests {
 
     @Test("greylisted mail keeps its address when it is handed over on its way to another MX host")
     func greylistedHandover() { #expect(DirectRun.run(seed: 121).violation == nil) }
+
+    @Test(
+        "a node gets its share of a rate although its peers never acknowledge the latest grants",
+        arguments: [733, 1454])
+    func laggingAcknowledgements(seed: UInt64) { #expect(DirectRun.run(seed: seed).violation == nil) }
 }

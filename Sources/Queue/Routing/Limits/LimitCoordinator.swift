@@ -33,6 +33,8 @@ struct LimitCoordinator: Sendable {
         var heldAt: Instant
         /// Since when the node has had a nonzero share without interruption.
         var since: Instant
+        /// The node's shares of a rate in the latest versions of the grants, oldest first.
+        var published: [Int] = []
     }
 
     private struct Allocation: Sendable {
@@ -50,6 +52,7 @@ struct LimitCoordinator: Sendable {
     private static let publishInterval = Duration.milliseconds(750)
     /// A limit without demand for this long reverts to equal shares.
     private static let idle = Duration.seconds(10)
+    private static let rememberedVersions = 8
 
     let term: UInt64
     private(set) var version: UInt64 = 0
@@ -122,6 +125,7 @@ struct LimitCoordinator: Sendable {
         guard isChanged else { return false }
         version += 1
         publishedAt = now
+        rememberShares()
         applyOwn()
         return true
     }
@@ -175,6 +179,15 @@ struct LimitCoordinator: Sendable {
         entry.withheld = (nodes, max(0, left) / max(1, known) * nodes)
     }
 
+    private mutating func rememberShares() {
+        for (id, entry) in allocations where entry.kind == .rate {
+            for (name, holding) in entry.holdings {
+                allocations[id]?.holdings[name]?.published =
+                    holding.published.suffix(Self.rememberedVersions - 1) + [holding.granted]
+            }
+        }
+    }
+
     private mutating func acknowledge(_ members: [LimitsMember]) {
         let present = Dictionary(uniqueKeysWithValues: members.map { ($0.name, $0) })
         for id in allocations.keys {
@@ -185,7 +198,13 @@ struct LimitCoordinator: Sendable {
                     continue
                 }
                 let use = member.wants[id].map { $0.day == entry.day && entry.kind != .rate ? $0.use : 0 } ?? 0
-                if member.acknowledged == version || name == me { holding.ceiling = holding.granted }
+                if member.acknowledged == version || name == me {
+                    holding.ceiling = holding.granted
+                } else if member.acknowledged < version, version - member.acknowledged < holding.published.count {
+                    // While demand fluctuates, a node may always be a version behind.
+                    holding.ceiling = holding.published.suffix(Int(version - member.acknowledged) + 1).reduce(
+                        holding.granted, max)
+                }
                 // Open connections and used quota count even if they exceed the grant.
                 holding.ceiling = max(holding.ceiling, use)
                 entry.holdings[name] = holding

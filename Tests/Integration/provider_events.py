@@ -140,6 +140,27 @@ def opt_outs():
         equal([mail.parsed()["Subject"] for mail in second.mail if mail.sender], ["Reset"] * 4, "the second's mail")
 
 
+def originals():
+    """a provider's memory of a block, a full mailbox, a policy or a complaint about another user's list suppresses nobody"""
+    replies = {"blocked": BLOCK, "full": "552 5.2.2 Mailbox full", "policy": "550 5.7.1 Rejected by organization policy"}
+    with Stage() as stage:
+        service, first, second = serve(stage, "sendgrid")
+        node = service.node
+        for name, reply in replies.items():
+            send(node, f"{name}@{name}.example")
+            first.report(node, f"{name}@{name}.example", "bounce/bounce", reply)
+        service.send("News", "angry@angry.example", list="news")
+        first.report(node, "angry@angry.example", "spamreport")
+        until(lambda: command(node, "find", "--complained").returncode == 0, "the history has the complaint")
+        first.accepted.clear()
+        for name in (*replies, "angry", "gone"):
+            send(node, f"{name}@{name}.example")
+            reason = "Spam Reporting" if name == "angry" else "Bounced"
+            first.report(node, f"{name}@{name}.example", f"dropped/{reason} Address")
+        await_equal(lambda: listed(node, "suppressions"), {"gone@gone.example"}, "the suppressions")
+        await_equal(lambda: set(second.recipients()), {f"{name}@{name}.example" for name in replies}, "the resent mail")
+
+
 def memory():
     """a provider's memory of complaints and bounces holds no sender, but as many new complaints do"""
     readers = [f"reader{number}@example.net" for number in range(1500)]
@@ -258,4 +279,4 @@ def stored_spellings():
 
 
 if __name__ == "__main__":
-    main(tables, opt_outs, memory, expiry, keeping, unnamed_recipient, spellings, stored_spellings)
+    main(tables, opt_outs, originals, memory, expiry, keeping, unnamed_recipient, spellings, stored_spellings)

@@ -98,6 +98,12 @@ def providers():
         check("always apikey" in said, f"another user name for SendGrid: {said}")
         setup(stage, f"--upstream a.example:587 {password}")
         check("google" not in Path(stage.directory, "baton.json5").read_text(), "another upstream keeps Google's login")
+        resend = f"--provider resend --password-file {secret}"
+        check("--upstream smtp.resend.com:2587" in setup(stage, resend), "the other port is not named")
+        for words in ("--upstream smtp.resend.com:2587", resend):
+            setup(stage, words)
+            text = Path(stage.directory, "baton.json5").read_text()
+            check(all(part in text for part in (":2587", 'user: "resend"', "maximumRecipients: 1")), text)
 
 
 def former_presets():

@@ -23,7 +23,8 @@ extension EventTable {
             (.bounced(.earlierComplaint), names("Complaint", "OnAccountSuppressionList", "OnTenantSuppressionList")),
             (.complained, ["Complaint"] + names("Complaint", "abuse", "fraud", "virus", "other")),
             (.unsubscribed, ["Subscription/OptOut"]),
-            (.recorded(.deferred), ["DeliveryDelay/*"]),
+            // A transient bounce without a reply is often an out-of-office notice, so the message arrived.
+            (.recorded(.deferred), ["Bounce/Transient/General (no reply)", "DeliveryDelay/*"]),
             (
                 .ignored,
                 ["Send", "Open", "Click", "Subscription/OptIn", "Complaint/not-spam", "Complaint/auth-failure"]
@@ -44,8 +45,6 @@ extension EventTable {
             (.bounced(.expiry), names(transient, "CustomTimeoutExceeded")),
             (.bounced(.mailbox), names(transient, "MailboxFull")),
             (.bounced(.message), names(transient, "MessageTooLarge", "ContentRejected", "AttachmentRejected")),
-            // Often an out-of-office reply, so the message arrived.
-            (.recorded(.deferred), names(transient, "General (no reply)")),
             (.recorded(.bounced), [type + "/*"]),
         ]
     }

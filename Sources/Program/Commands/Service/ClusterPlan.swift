@@ -136,8 +136,9 @@ struct UpstreamPlan: Equatable {
     }
 
     fileprivate var text: String {
-        // Port 465 uses implicit TLS (RFC 8314 §3.3).
-        let tls = address.hasSuffix(":465") ? ClusterPlan.implicitTLS : ""
+        // Port 465 uses implicit TLS (RFC 8314 §3.3), and so does 2465 at SES and Resend.
+        let tls =
+            address.hasSuffix(":465") || provider != nil && address.hasSuffix(":2465") ? ClusterPlan.implicitTLS : ""
         let start = "name: \(name.jsonQuoted), address: [\(address.jsonQuoted)]\(tls)"
         let password = "user: \(user.jsonQuoted), passwordFile: \(passwordFile.jsonQuoted)"
         guard let provider else { return "{ \(start)\(user.isEmpty ? "" : ", " + password) }" }

@@ -88,11 +88,12 @@ struct SetupOptions {
             let (name, taken) = (provider?.rawValue ?? (role == nil ? "first" : "relay"), plan.upstreams.map(\.name))
             upstream.name = ([name] + taken.indices.map { "\(name)-\($0 + 2)" }).first { !taken.contains($0) } ?? name
         }
-        upstream.address = address ?? upstream.address
+        // Naming the provider again keeps a port that was chosen since.
+        if provider == nil || host != upstream.host { upstream.address = address ?? upstream.address }
         upstream.isFallback = role.map { $0 == "fallback" } ?? upstream.isFallback
         try applyLogin(to: &upstream)
         try applyFeedback(to: &upstream)
-        if let port = provider?.alternativePort {
+        if let port = provider?.alternativePort, upstream.address == address {
             Output.error("note: if this host blocks port 587, run: baton setup --upstream \(upstream.host):\(port)")
         }
         if !upstream.address.isEmpty { plan.upstreams.insert(upstream, at: index ?? plan.upstreams.count) }

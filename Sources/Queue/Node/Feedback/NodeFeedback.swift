@@ -100,7 +100,8 @@ extension Node {
         _ event: FeedbackEvent, _ found: Classification?, _ provider: ProviderID, _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
-        let isConfirmed = event.cause == .address && !event.isExpiry && found?.allowsHardBounce != false
+        let isConfirmed =
+            event.cause == .address && !event.isExpiry && found?.allowsHardBounce(status: event.enhanced) != false
         if isConfirmed || found?.replyClass == .badRecipient {
             // If the message is unknown, no earlier delivery to the address can be proved.
             let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)

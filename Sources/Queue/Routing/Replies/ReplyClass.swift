@@ -1,3 +1,5 @@
+package import SMTP
+
 /// The cause that an upstream's reply reports. The class is independent of whether the code is 4xx or 5xx.
 package enum ReplyClass: String, CaseIterable, Hashable, Sendable {
     /// A 2xx with a caveat.
@@ -93,7 +95,8 @@ package struct Classification: Hashable, Sendable {
 
     /// Whether the reply is consistent with a nonexistent address. False if the upstream, sender or message was blocked, the
     /// mailbox is full, or the recipient blocks the mail. Some providers wrongly report those cases as hard bounces.
-    package var allowsHardBounce: Bool {
-        replyClass == .badRecipient || replyClass == .badDomain || against == .nothing
+    package func allowsHardBounce(status: EnhancedCode?) -> Bool {
+        // From X.3 on, a status concerns the system, routing, protocol, content or policy (RFC 3463 §3).
+        replyClass == .badRecipient || replyClass == .badDomain || against == .nothing && (status?.subject ?? 0) < 3
     }
 }

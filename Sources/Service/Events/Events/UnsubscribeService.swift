@@ -66,6 +66,8 @@ package struct UnsubscribeService: Service {
         var answer = UnsubscribesAnswer(unsubscribes: [])
         guard await services.state.eventServices() != nil else { return answer }
         let part = canonicalAddress(match)
+        // Part of an international domain is not part of its punycode, which the store has.
+        let storedPart = part.utf8.contains { $0 >= 0x80 } ? "" : part
         let prefix = user.map { "\($0)\t" + (list.map { "\($0)\t" } ?? "") } ?? ""
         answer.next = after ?? prefix
         // Each step examines a bounded number of entries, so a sparse filter may give a short page.
@@ -73,11 +75,11 @@ package struct UnsubscribeService: Service {
             guard let after = answer.next, answer.unsubscribes.count < limit else { break }
             let page = try await services.withEvents {
                 [count = answer.unsubscribes.count] events throws(DatabaseError) in
-                try await events.unsubscriptions.scan(after: after, containing: part, limit: limit - count)
+                try await events.unsubscriptions.scan(after: after, containing: storedPart, limit: limit - count)
             }
             for (entry, optOut) in page.entries
             where entry.user == user ?? entry.user && entry.list == list ?? entry.list
-                && (part.isEmpty || entry.address.contains(bytes: part))
+                && (part.isEmpty || spellings(of: entry.address).contains { $0.contains(bytes: part) })
             {
                 answer.unsubscribes.append(
                     .init(

@@ -154,7 +154,7 @@ extension MailEvent.Cause {
             code: code, enhanced: enhanced, text: text, provider: nil, stage: nil)
         let isHard =
             found.replyClass == .badRecipient || found.replyClass == .badDomain
-            || isCalledHard && found.allowsHardBounce
+            || isCalledHard && found.allowsHardBounce(status: EnhancedCode(leading: enhanced.utf8))
         self = isHard ? .hard : .soft
     }
 }

@@ -18,11 +18,13 @@ struct MatchedReport: Sendable {
     var notes: [MailNote] = []
     /// A further deferral is not recorded, but the kept copy notes it: the last one explains an expiry.
     var isRepeat = false
+    /// The history shows a complaint about any user's list mail, which explains what the provider remembers.
+    var followsListComplaint = false
 
     var subject: MailNote.Subject { .init(record.message, String(decoding: record.recipient, as: UTF8.self)) }
     var user: String { sent?.user ?? envelope?.user ?? "" }
     /// Whether this is list mail. The result is reliable for complaints, for which the envelope is always looked up.
-    var hasList: Bool { envelope?.hasList ?? notes.contains { $0.kind == .tracked && $0.text.contains(bytes: "list") } }
+    var hasList: Bool { envelope?.hasList ?? notes.contains(where: \.marksListMail) }
 
     /// Whether the report's recipient is verified. The `Node` acts only on verified reports, since any recipient can forge one.
     var isCertain: Bool {
@@ -43,7 +45,7 @@ struct MatchedReport: Sendable {
             // Any recipient can forge a mailed report, so the node must not learn mail hosts from it.
             remoteHost: record.remoteHost.isEmpty || record.source == "report" ? nil : record.remoteHost)
         (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sent?.at)
-        lesson.endsListMail = optOut != nil
+        lesson.endsListMail = optOut != nil || followsListComplaint
         (lesson.journal, lesson.client) = (sent?.journal, sent?.client ?? "")
         return lesson
     }
@@ -154,6 +156,7 @@ extension FeedbackDesk {
                 taken.unmatched += 1
             }
         }
+        await compareWithOriginals(&reports)
         // A provider's batch is in no particular order.
         return reports.sorted { $0.record.at < $1.record.at }
     }

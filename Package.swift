@@ -163,7 +163,7 @@ let service = layer(
         Primitives Crashes Platform EventLoop HTTP SQLiteDatabase SMTP MailAPI Cluster Node Store MailHistory
         Logging Submission SMTPServer SendingAPI Relay
         """),
-    part("QueueControl", "Primitives HTTP SQLiteDatabase MailHistory Cluster Node Submission Relay NodeServices"),
+    part("QueueControl", "Primitives SMTP HTTP SQLiteDatabase MailHistory Cluster Node Submission Relay NodeServices"),
     feature(
         "History",
         part(

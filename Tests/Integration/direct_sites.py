@@ -72,7 +72,8 @@ def blocked_addresses():
     def script(session, step, argument):
         if step == "EHLO":
             names.add((session.source, argument.split()[1]))
-        return "554 5.7.1 Your IP address is on a block list" if step == "connect" and session.source in blocked else None
+        is_blocked = step == "connect" and session.source in blocked
+        return "554 5.7.1 Your IP address is on a block list" if is_blocked else None
 
     with Stage() as stage:
         scene = Scene(stage, script, sourceAddresses=SOURCES, maximumMessagesPerConnection=1)
@@ -91,14 +92,16 @@ def missing_address():
     with Stage() as stage:
         scene = Scene(stage, lambda *_: None, sourceAddresses=["192.0.2.77", "127.0.0.5"])
         equal(scene.deliver(["a.hosted", "numeric", "workspace"]), [2, 1, 0], "deliveries")
-        until(lambda: "192.0.2.77 is not an address" in command(scene.node, "doctor", "--json").stdout, "doctor's finding")
+        until(lambda: "192.0.2.77 is not an address" in command(scene.node, "doctor", "--json").stdout,
+              "doctor's finding")
 
 
 def checks():
     """A listing of the public address becomes a problem by itself, and ends with the listing"""
     records = "out A 198.18.0.7\n2.0.0.127.bl A 127.0.0.2\n"
     with Stage() as stage:
-        dns = NameServer(stage, {ZONE: records + "7.0.18.198.bl A 127.0.0.2\n", "18.198.in-addr.arpa": f"7.0 PTR out.{ZONE}.\n"})
+        dns = NameServer(stage, {ZONE: records + "7.0.18.198.bl A 127.0.0.2\n",
+                                 "18.198.in-addr.arpa": f"7.0 PTR out.{ZONE}.\n"})
         node = stage.node(
             [], dns={"servers": [f"127.0.0.1:{dns.port}"], "trustAnchorFile": "off"}, delivery={"checkInterval": "5s"},
             upstreams=[{"name": "direct", "type": "mx", "helo": f"out.{ZONE}", "blocklists": [f"bl.{ZONE}"]}])

@@ -141,8 +141,9 @@ def opt_outs():
 
 
 def originals():
-    """a provider's memory of a block, a full mailbox, a policy or a complaint about another user's list suppresses nobody"""
-    replies = {"blocked": BLOCK, "full": "552 5.2.2 Mailbox full", "policy": "550 5.7.1 Rejected by organization policy"}
+    """a remembered block, full mailbox, policy or complaint about another user's list suppresses nobody"""
+    replies = {"blocked": BLOCK, "full": "552 5.2.2 Mailbox full",
+               "policy": "550 5.7.1 Rejected by organization policy"}
     with Stage() as stage:
         service, first, second = serve(stage, "sendgrid")
         node = service.node

@@ -244,7 +244,9 @@ package final class HistoryWriter {
         }
     }
 
-    private func ended(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile) throws(DatabaseError) {
+    private func ended(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile)
+        throws(DatabaseError)
+    {
         try day.change(outcome.message, result.recipient) { row in
             guard !row.state.isFinal else { return false }
             let isFirstDeferral = !row.wasDeferred

@@ -115,13 +115,13 @@ final class Deliveries {
     }
 
     func findHosts(of domain: String, by name: String) {
-        host.loop.spawnLocal { [self] in
+        host.loop.spawnLocal {
             var result = Result<MailHosts, DomainFailure>.failure(
                 DomainFailure(Reply(451, 4, 4, 4, "no upstream is named \(name)")))
-            if let exchangers, let upstream = routes[name]?.upstream {
+            if let exchangers = self.exchangers, let upstream = self.routes[name]?.upstream {
                 result = await exchangers.hosts(of: domain, upstream)
             }
-            host.feed(.hostsFound(upstream: name, domain: domain, result))
+            self.host.feed(.hostsFound(upstream: name, domain: domain, result))
         }
     }
 

@@ -43,7 +43,7 @@ class Alertmanager:
         return {alert["labels"]["alertname"]: alert["annotations"].get("remedy") for alert in alerts}
 
 
-@declare(needs="alertmanager")
+@declare("all", needs="alertmanager")
 def alertmanager():
     """Alertmanager gets and resolves an expired password, a held sender, a dead node and two dead nodes"""
     with Stage() as stage:

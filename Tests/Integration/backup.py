@@ -120,6 +120,7 @@ def check_same(node, expected):
         equal(value, expected[key], f"{key} on {node.name}")
 
 
+@declare("all")
 def lost_cluster():
     """three new nodes get everything from the backup of five lost ones, and hold the queue until it is released"""
     with Stage() as stage:

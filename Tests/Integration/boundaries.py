@@ -567,13 +567,13 @@ def run_cases_of(test):
     return f"{count} cases, seed {OPTIONS.seed}"
 
 
-@declare("full", "resources", minutes=30)
+@declare("all", "resources", minutes=30)
 def api_mail():
     """Mail through the sending APIs is delivered whole or rejected clearly"""
     return run_cases_of(api_mail)
 
 
-@declare("full", "resources", minutes=30)
+@declare("all", "resources", minutes=30)
 def other_mail():
     """Mail by SMTP, sendmail, restore and import is delivered whole or rejected clearly"""
     return run_cases_of(other_mail)
@@ -585,7 +585,7 @@ def requests():
     return run_cases_of(requests)
 
 
-@declare("full", "resources", minutes=30)
+@declare("all", "resources", minutes=30)
 def request_fields():
     """A request with one long or extreme field succeeds or is rejected clearly"""
     return run_cases_of(request_fields)

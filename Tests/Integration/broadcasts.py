@@ -204,7 +204,7 @@ def pacing():
         until(lambda: len(service.json("journals")["journals"]) == 1, "its journal is retired")
 
 
-@declare(needs="optimised")
+@declare("all", needs="optimised")
 def long_export():
     """The export has each recipient once, across its pages and on every node"""
     with Stage() as stage:
@@ -268,7 +268,7 @@ def reports():
         check("a node did not respond" in command(service.node, "broadcast", "report").stderr, "there is no warning")
 
 
-@declare(needs="root e2fsprogs optimised")
+@declare("all", needs="root e2fsprogs optimised")
 def machines():
     """A broadcast survives a full disk and the replacement of every machine, and a restore does not repeat it"""
     with Stage() as stage:

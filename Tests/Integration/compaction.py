@@ -222,7 +222,7 @@ def nearly_full_disk():
     short_of_space("a", leaving=2 * MIB)
 
 
-@declare(needs="root e2fsprogs")
+@declare("all", needs="root e2fsprogs")
 def full_disks():
     """the same on three nodes without a free block"""
     short_of_space("abc", leaving=0)

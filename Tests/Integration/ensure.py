@@ -88,6 +88,7 @@ def command_table():
         equal("  --ensure " in text, name in tested, f"{name} has --ensure")
 
 
+@declare("all")
 def repetition():
     """a command changes something once, whichever node gets it; a node without a majority does not guess"""
     with Stage() as stage:

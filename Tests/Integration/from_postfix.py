@@ -258,6 +258,7 @@ def opendkim():
                 check(dkim.verify(after, dnsfunc=lambda *_, text=record, **__: text.encode()), "invalid signature")
 
 
+@declare("all")
 def many_aliases():
     """15,000 aliases go into a file of their own"""
     with Stage() as stage:

@@ -392,6 +392,7 @@ def complain(port, message_id, recipient, kind="complained"):
         return json.load(response)["unmatched"] == 0
 
 
+@declare("all")
 def replacement():
     """replacing three machines one by one keeps find and report exact, and does not bring an erased person back"""
     with Stage() as stage:
@@ -439,6 +440,7 @@ def replacement():
         check_same(c, expected)
 
 
+@declare("all")
 def compacted_journal():
     """replacement nodes get the history of a compacted journal that is still in use, and count its later outcomes"""
     with Stage() as stage:
@@ -466,6 +468,7 @@ def compacted_journal():
         equal(len(query(a, "find", "--subject", "invoice")["mail"]), 11, "rows with a subject")
 
 
+@declare("all")
 def five_nodes():
     """in a cluster of five, every day keeps three copies and counts once while all machines are replaced or removed"""
     with Stage() as stage:
@@ -499,7 +502,7 @@ def five_nodes():
         check_same(nodes[1], expected)
 
 
-@declare(needs="optimised", minutes=30)
+@declare("all", needs="optimised", minutes=30)
 def interrupted_copy():
     """a copy shows its progress, is rate-limited, and survives kill -9 of the receiver and of the sources"""
     count = 500_000 if IS_THOROUGH else 20_000
@@ -539,6 +542,7 @@ def interrupted_copy():
         return f"{count:,} rows in {took:.1f} s{peaks}"
 
 
+@declare("all")
 def restarted_source():
     """wait covers the history that a peer offers only after its restart"""
     with Stage() as stage:

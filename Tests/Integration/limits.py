@@ -141,6 +141,7 @@ def daily_quota():
         return f"{len(upstream.mail)} of 90"
 
 
+@declare("all")
 def saturation():
     """Status names maximumConnections when it makes the queue grow, and the value that it advises drains the queue"""
     with Stage() as stage:

@@ -239,7 +239,7 @@ def restore(stage, service, wipe):
     until(lambda: command(service.node, "restore", f"{stage.directory}/backup").returncode == 0, "the restore", 90)
 
 
-@declare(needs="root e2fsprogs")
+@declare("all", needs="root e2fsprogs")
 def machines():
     """Lists survive a full disk, the replacement of every machine, and a restore"""
     with Stage() as stage:

@@ -47,6 +47,7 @@ def documented_keys():
     return rows
 
 
+@declare("all")
 def configuration_keys():
     """configuration.md lists every configuration key, and no other"""
     listed = [line.removeprefix("configuration ") for line in interface.configuration() if " = " not in line]

@@ -61,6 +61,7 @@ def await_down(node, count):
           f"{count} nodes are down")
 
 
+@declare("all")
 def removal():
     """`node remove` moves the mail of two hosts away; the ways that would strand it are refused"""
     with Stage() as stage:

@@ -12,6 +12,7 @@ from event_support import Service
 from machines import DAY, Clock, await_safe, revert, take_snapshot
 from support import Stage, check, command, equal, main, until
 from templates import save
+from tiers import declare
 
 CONTACTS = "/api/v1/lists/news/contacts"
 ADDRESSES = [f"person{number}@example.net" for number in range(6)]
@@ -142,6 +143,7 @@ class Run:
         equal(recipients(self.service), self.mailed, "deliveries")
 
 
+@declare("all")
 def random_operations():
     """Credentials, contacts, unsubscribes and broadcasts behave as on one node, under each kind of fault"""
     with Stage() as stage:

@@ -255,6 +255,7 @@ def check_message(node, app, one):
         equal(found, expected, f"{name} on {one}")
 
 
+@declare("all")
 def mixed_run():
     """after a seeded mixed run, and after a restore, everything agrees with the test's own records"""
     with Stage() as stage:

@@ -156,7 +156,7 @@ def delivery():
         return note
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def bounce():
     """A message whose bounce crashes a node is held, and can be cancelled"""
     with cluster() as (service, supervisor):
@@ -229,7 +229,7 @@ def request():
         return note
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def rendering():
     """A broadcast that crashes a node is paused, and reaches everyone once after its release"""
     with cluster() as (service, supervisor):
@@ -271,13 +271,13 @@ def reader(stage):
         return note
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def history():
     """The history skips a message that crashes it"""
     return reader("history")
 
 
-@declare(needs="assertions")
+@declare("all", needs="assertions")
 def events():
     """The event collector skips a message that crashes it"""
     return reader("events")
@@ -341,7 +341,7 @@ def full_disk():
         check(b" stack=" in Path(node.data, "crashes").read_bytes(), "the record is incomplete")
 
 
-@declare(needs="assertions released")
+@declare("all", needs="assertions released")
 def not_finalized():
     """A cluster of version 1 quarantines a message, and the oldest release honours the hold after a downgrade"""
     inject_traps()

@@ -8,6 +8,7 @@ from pathlib import Path
 from event_support import Service
 from machines import await_safe, revert, take_snapshot
 from support import Stage, Upstream, command, equal, free_port, main, until
+from tiers import declare
 
 
 class Shop(Service):
@@ -73,6 +74,7 @@ def stale_majority():
         shop.deliver(early + late)
 
 
+@declare("all")
 def finished_mail():
     """Mail that was delivered after the snapshot is not sent again, although the others have forgotten it"""
     with Stage() as stage:
@@ -92,6 +94,7 @@ def finished_mail():
         shop.deliver(sent)
 
 
+@declare("all")
 def all_reverted():
     """Mail flows after all nodes were reverted to snapshots of different times"""
     with Stage() as stage:
@@ -109,6 +112,7 @@ def all_reverted():
         shop.deliver(recipients)
 
 
+@declare("all")
 def late_witness():
     """Mail that only an absent node has is recovered and held when that node returns"""
     with Stage() as stage:

@@ -12,6 +12,7 @@ from pathlib import Path
 from api_client import MESSAGE, APIClient
 from stage import send
 from support import Stage, Upstream, certificate, check, command, equal, free_port, main, settle, submit, until
+from tiers import declare
 
 THREADS = 8
 
@@ -115,6 +116,7 @@ def shutdown():
         equal(len(upstream.mail), 200, "delivered messages")
 
 
+@declare("all")
 def keys():
     """each of ten nodes recognises idempotency keys over SMTP and HTTP, also after a node's death"""
     with Stage() as stage:

@@ -137,6 +137,7 @@ def migration():
         await_list(nodes, listed)
 
 
+@declare("all")
 def replacement():
     """The list survives the death and replacement of every machine, and removals reach a node that was away"""
     with Stage() as stage:

@@ -304,7 +304,7 @@ def provider_requests():
         equal((response.status, json.loads(response.body)["ErrorCode"]), (422, 1101), "the public test token")
 
 
-@declare(needs="root e2fsprogs")
+@declare("all", needs="root e2fsprogs")
 def machines():
     """Templates survive a full disk, the replacement of every machine, and a restore"""
     with Stage() as stage:

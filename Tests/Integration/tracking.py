@@ -300,6 +300,7 @@ def unsubscribing():
             until(lambda: service.visit(path).status == 200, "the old link works")
 
 
+@declare("all")
 def crash_between_copies():
     """a crash midway and the client's retry neither lose nor duplicate a copy, over HTTP and SMTP"""
     recipients = [f"reader{number}@example.net" for number in range(100)]

@@ -47,6 +47,7 @@ def greylisting():
         equal(len({used[0] for used in sources.values()}), 4, "source addresses in use")
 
 
+@declare("all")
 def concurrency_limit():
     """Three nodes deliver through two connections without waiting for the retry schedule"""
     for limited_step, code in ("connect", 421), ("MAIL", 421), ("RCPT", 432), (".", 432):

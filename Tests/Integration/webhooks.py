@@ -212,6 +212,7 @@ def await_whole(node):
     until(lambda: command(node, "wait", "--for", "can-lose-one", "--timeout", "5s").returncode == 0, "recovery", 180)
 
 
+@declare("all")
 def failover():
     """no event is missing when each node is killed, a disk is replaced and the endpoint is down"""
     count, rate, outage = (20_000, "200/s", 60) if IS_THOROUGH else (1500, "100/s", 0)
@@ -254,6 +255,7 @@ def failover():
         return f"{len(ids)} events, {len(events) - len(ids)} repeated"
 
 
+@declare("all")
 def replacement_and_erasure():
     """events and a backlog outlive all machines; erase removes an address from every file and from the backlog"""
     with Stage() as stage:

@@ -63,7 +63,9 @@ CORE = [
     "Cluster Contacts Feedback Fuzzing Journal MailEvents Node Primitives Routing SMTP Simulator Tracking".split()
 ]
 # CI has no time for the full sizes of these, nor for their tests that are `.fullOnly`.
-THOROUGH_UNIT = {f"{target}Tests" for target in "Cluster Fuzzing Journal Node Relay Routing Simulator Tracking".split()}
+THOROUGH_UNIT = {
+    f"{target}Tests" for target in "Cluster Fuzzing Journal Node Relay Routing SMTP Simulator Tracking".split()
+}
 NAMES = ["lint", *INTEGRATION, "instructions", "drill", "simulations", *UNIT, "races", "packages"]
 GROUPS = {"core": ["simulations", *CORE], "unit": [name for name in UNIT if name not in CORE]}
 
@@ -157,15 +159,15 @@ def simulations() -> Iterator[Test]:
     replies = "Tests/RoutingTests/Replies/replies.tsv"
     # The options, and the seeds of the basic tier, of the full tier and of --all.
     table = {
-        "clusters": ([], 1, 40, 2000),
-        "producers": (["--producers", "--events"], 0, 10, 1000),
+        "clusters": ([], 1, 20, 2000),
+        "producers": (["--producers", "--events"], 0, 5, 1000),
         "stale_nodes": (["--stale"], 0, 10, 5000),
         "membership": (["--membership"], 2, 60, 5000),
         "late_reports": (["--reports"], 0, 10, 1000),
-        "incidents": (["--incidents", replies], 1, 40, 2000),
-        "restraint": (["--restraint"], 1, 40, 2000),
-        "direct": (["--direct"], 0, 36, 2000),
-        "status": (["--status", replies], 0, 30, 2000),
+        "incidents": (["--incidents", replies], 1, 20, 2000),
+        "restraint": (["--restraint"], 1, 20, 2000),
+        "direct": (["--direct"], 0, 18, 2000),
+        "status": (["--status", replies], 0, 15, 2000),
         "rejected_senders": (["--refusals", replies], 1, 10, 1000),
     }
     for name, (options, few, full, most) in table.items():

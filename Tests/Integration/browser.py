@@ -111,7 +111,8 @@ class Browser(webdriver.Remote):
 
     def downloaded_csv(self, name):
         path = self.home / name
-        until(path.exists, f"{name} is downloaded")
+        # The browser may reserve the name with an empty file, which the download then replaces.
+        until(lambda: path.exists() and path.stat().st_size, f"{name} is downloaded")
         with path.open(newline="", encoding="utf-8-sig") as file:
             rows = list(csv.DictReader(file))
         path.unlink()

@@ -56,6 +56,8 @@ def history():
         node, senders = api.node, sorted(f"={text}@example.com" for text in samples("&=%_'", 30))
         for sender in senders:
             send(api, {"from": sender, "to": "ann\u0600@example.net"})
+        # The history omits invisible characters, and a joiner after ASCII is one.
+        senders = sorted(re.sub("(?<=[ -~])\u200d+", "", sender) for sender in senders)
 
         def found(*words):
             return json.loads(command(node, "find", *words, "--limit", "100", "--json").stdout)["mail"]

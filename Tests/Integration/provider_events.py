@@ -151,6 +151,8 @@ def originals():
             send(node, f"{name}@{name}.example")
             first.report(node, f"{name}@{name}.example", "bounce/bounce", reply)
         service.send("News", "angry@angry.example", list="news")
+        # The history learns from this event that the message belongs to a list.
+        service.await_events("accepted")
         first.report(node, "angry@angry.example", "spamreport")
         until(lambda: command(node, "find", "--complained").returncode == 0, "the history has the complaint")
         first.accepted.clear()

@@ -99,7 +99,9 @@ def providers():
         setup(stage, f"--upstream a.example:587 {password}")
         check("google" not in Path(stage.directory, "baton.json5").read_text(), "another upstream keeps Google's login")
         resend = f"--provider resend --password-file {secret}"
-        check("--upstream smtp.resend.com:2587" in setup(stage, resend), "the other port is not named")
+        said = subprocess.check_output([BATON, "setup", "--directory", stage.directory, *resend.split()],
+                                       stderr=subprocess.STDOUT, input="", text=True)
+        check("--upstream smtp.resend.com:2587" in said, f"the other port is not named: {said}")
         for words in ("--upstream smtp.resend.com:2587", resend):
             setup(stage, words)
             text = Path(stage.directory, "baton.json5").read_text()

@@ -96,6 +96,9 @@ package struct AcceptRecord: Hashable, Sendable {
         case pieces(StreamID, [ContentPiece])
     }
 
+    /// The `clientAddress` of a message that is restored from a backup.
+    package static let restoreClient = "restore"
+
     // These properties use `Optional<T>`, not `T?`, for speed: a `T?` property is first set to nil, and the initializer then copies
     // the whole record.
     package var id: MessageID

@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Journal
 internal import MailHistory
 internal import Node
 internal import NodeServices
@@ -137,7 +138,7 @@ extension BackupMessage {
             holdReason: "\(source), where it was \(wasHeld ? "held" : "queued") as \(id)")
         message.isUncertain = !wasHeld
         (message.options, message.fields) = (options, fields ?? [])
-        message.client = MailHistory.restoreClient
+        message.client = AcceptRecord.restoreClient
         message.newID = newID
         return message
     }

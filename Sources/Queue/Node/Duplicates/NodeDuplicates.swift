@@ -41,7 +41,10 @@ extension Node {
         among keys: [MessageKey], in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
     ) -> [MessageKey] {
         guard let held = journals[id], !held.producer.isUsed, !has(.unansweredUnlisted) else { return [] }
-        let unanswered = keys.filter { queue[$0].offset >= held.answered.end && queue[$0].concerns == nil }
+        // Reports and restored messages have no client that would submit them again under another id.
+        let unanswered = keys.filter {
+            queue[$0].offset >= held.answered.end && queue[$0].concerns == nil && !queue[$0].isRestored
+        }
         guard mayWrite(4) else {
             // Older owners record nothing, so their whole queue would be listed after the upgrade.
             if !unanswered.isEmpty { journals.withAnswered(in: id) { $0.observe(upTo: held.end) } }

@@ -4,10 +4,18 @@ internal import Routing
 internal import SMTP
 
 typealias MessageKey = SlabKey
-typealias JobKey = SlabKey
 
 /// One unfinished or kept message: the index entry that every replica holds in memory.
 struct Message: ~Copyable, Sendable {
+    private struct Traits: OptionSet {
+        let rawValue: UInt8
+
+        static let eightBit = Traits(rawValue: 1)
+        static let internationalized = Traits(rawValue: 2)
+        static let authenticated = Traits(rawValue: 4)
+        static let restored = Traits(rawValue: 8)
+    }
+
     // The properties are ordered to avoid padding: a queue can have a million messages.
     let id: MessageID
     let journal: JournalID
@@ -49,9 +57,9 @@ struct Message: ~Copyable, Sendable {
     var uncommitted: Int32 = 0
     /// The submission that still waits for its 250.
     var ticket: Ticket?
-    let isEightBit: Bool
-    let isInternationalized: Bool
-    private let hasUser: Bool
+    private var traits: Traits = []
+    /// Kept apart from `options`, so that a campaign with a priority needs no `Exception` per message.
+    let priority: Int8?
     /// The cached segment that holds the accept frame, if any.
     var segment: RecentSegments.Key?
     /// Whether the message waits for the send time that its sender chose.
@@ -59,8 +67,6 @@ struct Message: ~Copyable, Sendable {
     /// Whether this node has started a transaction for the message in this epoch. Losing the journal rebuilds the
     /// index, which resets it.
     var hasBegun = false
-    /// Kept apart from `options`, so that a campaign with a priority needs no `Exception` per message.
-    let priority: Int8?
 
     init(
         _ accept: borrowing AcceptRecord, in journal: JournalID, runs: [ContentPiece], frame: UInt64? = nil, at now: Now
@@ -72,11 +78,12 @@ struct Message: ~Copyable, Sendable {
         recipients = Recipients(accept.recipients, until: now.instant)
         // Cap the size, which may come from a file, so that sums of sizes cannot overflow.
         storedSize = UInt32(clamping: accept.size)
-        isEightBit = accept.isEightBit
-        isInternationalized = accept.isInternationalized
+        if accept.isEightBit { traits.insert(.eightBit) }
+        if accept.isInternationalized { traits.insert(.internationalized) }
+        if !accept.user.isEmpty { traits.insert(.authenticated) }
+        if accept.clientAddress == AcceptRecord.restoreClient { traits.insert(.restored) }
         messageIDField = accept.messageIDField
-        hasUser = !accept.user.isEmpty
-        origin = hasUser ? accept.user : accept.clientAddress
+        origin = accept.user.isEmpty ? accept.clientAddress : accept.user
         // Copy the options first: capturing `accept` in a closure would copy the whole record.
         var options = accept.options
         priority = options.priority
@@ -114,6 +121,10 @@ struct Message: ~Copyable, Sendable {
     }
 
     var size: UInt64 { UInt64(storedSize) }
+    var isEightBit: Bool { traits.contains(.eightBit) }
+    var isInternationalized: Bool { traits.contains(.internationalized) }
+    var isRestored: Bool { traits.contains(.restored) }
+    private var hasUser: Bool { traits.contains(.authenticated) }
 
     /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.
     var acceptFrame: UInt64? {
@@ -380,66 +391,6 @@ struct PendingCommand: Sendable {
     let targets: [Int]
     /// Whether a transaction that the command waited for sent its final dot but got no reply.
     var wasUnanswered = false
-}
-
-/// The recipients of one message that share a route and a mailbox provider within one try.
-struct Job: Sendable {
-    enum Place: Hashable, Sendable {
-        case ready(upstream: Int)
-        case running(ConnectionID)
-        /// The job's outcome waits for a read of the message, which a report quotes.
-        case settling
-        case unplaced
-    }
-
-    let message: MessageKey
-    var recipients: [UInt32]
-    let route: Int
-    /// The `QueueReview.generation` of upstreams, routes and rules in which the job was created.
-    var generation: UInt32 = 0
-    var provider: ProviderID
-    /// The upstreams that rejected the job in this try.
-    var tried: Router.Mask = 0
-    /// The upstreams that lack a capability which the message needs, such as SMTPUTF8.
-    var lacking: Router.Mask = 0
-    /// Whether the job queues with the retries: it is not a first try, or it has had to wait.
-    var isRetry: Bool
-    /// When the try began.
-    let begun: WallTime
-    var queued: Instant
-    /// The job's groups in the fair queue. The destination is the domain of its first recipient.
-    var fairKey: FairKey
-    var priority: Int8 = 0
-    var place = Place.unplaced
-    /// The backed-off destination whose concurrency window this job counts against. `hasEvidence` says whether the job has shown
-    /// that destination to work or to defer.
-    var countedBy: DestinationKey?
-    var hasEvidence = false
-    /// The job's position in its lane, while it is ready.
-    var standing = Lane.Standing.none
-    /// Whether the job has had a transaction. The remainder of such a job goes ahead of other jobs.
-    var hasBegun = false
-    /// Whether this job has found a reused connection dead and was retried. A second dead connection counts as a rejection.
-    var hadStaleConnection = false
-    var needsFreshConnection = false
-    /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
-    var mayDowngrade = false
-    /// The failures that made the job fail over in this try.
-    @Rare var failures: [Failure]? = nil
-    /// The upstreams that the job has left because they stalled.
-    var stalledAt: Router.Mask = 0
-    /// Whether all rejections in this try were permanent.
-    var isRefusedPermanently = true
-    /// Whether the job holds a reservation of its upstream's limits.
-    var hasToken = false
-    /// The upstream and source address that this try prefers.
-    var greylisting: Greylisting?
-    /// How often the job was repeated in this try because of a concurrency limit.
-    var concurrencyRetries: UInt8 = 0
-    /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
-    @Rare var lack: Reply? = nil
-    /// With direct delivery, set once the domain's hosts are known.
-    @Rare var direct: DirectTry? = nil
 }
 
 struct Removal: Sendable {

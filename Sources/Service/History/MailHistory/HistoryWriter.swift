@@ -238,7 +238,7 @@ package final class HistoryWriter {
             erasures.redact(&row)
             day.add(row)
             // A message that was queued from a backup is already counted in the totals that were restored with it.
-            if !row.isReport, accept.clientAddress != MailHistory.restoreClient {
+            if !row.isReport, accept.clientAddress != AcceptRecord.restoreClient {
                 day.count(classifier.key(of: row)) { $0.accepted += 1 }
             }
         }

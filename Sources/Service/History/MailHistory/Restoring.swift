@@ -3,9 +3,6 @@ package import Primitives
 // Support for `baton restore`, in addition to segment copying.
 
 extension MailHistory {
-    /// The client that is recorded for a message that was queued from a backup.
-    package static let restoreClient = "restore"
-
     /// Whether the address was erased at or after this time. The erasures must be loaded.
     package func isErased(_ address: String, since time: WallTime) -> Bool {
         erasures.time(of: address).map { time <= $0 } ?? false

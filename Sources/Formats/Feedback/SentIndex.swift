@@ -31,6 +31,8 @@ package struct SentIndex: Sendable {
         package var user: String
         /// The address of the submitting client, with or without its port. It is kept only if there is no user.
         package var client = ""
+        /// Nil if the delivery was found in the message history.
+        package var categories: MailCategories?
         /// The recipient as it was submitted, if a report may spell it otherwise or omit it.
         package var spelling: [UInt8]?
 
@@ -57,8 +59,10 @@ package struct SentIndex: Sendable {
         var milliseconds: Int64
         var recipient: UInt32
         var isOwn: Bool
+        var hasCategories: Bool
         /// An index into `users`. At 16 bits it fits into the entry's padding.
         var user: UInt16
+        var categories: MailCategories
         var names: (Int, Int, Int, Int)
     }
 
@@ -90,7 +94,8 @@ package struct SentIndex: Sendable {
         entries.append(
             Entry(
                 message: sent.message.ulid, journal: sent.journal?.ulid ?? .zero, milliseconds: sent.at.milliseconds,
-                recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn, user: user,
+                recipient: UInt32(clamping: sent.recipient), isOwn: sent.isOwn, hasCategories: sent.categories != nil,
+                user: user, categories: sent.categories ?? MailCategories(),
                 names: (hashes[0], hashes[1], hashes[2], hashes[3])))
     }
 
@@ -107,6 +112,7 @@ package struct SentIndex: Sendable {
             recipient: Int(entry.recipient),
             at: at, isOwn: entry.isOwn, user: users[Int(entry.user)])
         if let client = sent.user.removing(prefix: "\0") { (sent.user, sent.client) = ("", client) }
+        if entry.hasCategories { sent.categories = entry.categories }
         sent.spelling = spellings[number]
         return sent
     }

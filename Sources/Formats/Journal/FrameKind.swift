@@ -108,6 +108,7 @@ enum AcceptTag {
     static let uncertain: UInt64 = 14
     static let headerField: UInt64 = 15
     static let author: UInt64 = 16
+    static let repeatedContent: UInt64 = 17
     // ESMTP parameters of the envelope.
     static let returned: UInt64 = 40
     static let envelopeID: UInt64 = 41

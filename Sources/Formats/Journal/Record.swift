@@ -130,6 +130,8 @@ package struct AcceptRecord: Hashable, Sendable {
     package var isUncertain = false
     /// A hash of the `From` address, by which deliveries are scheduled; 0 if it is unknown.
     package var author: UInt32 = 0
+    /// A hash of the content, if the same content recently went to the same recipients; otherwise 0.
+    package var repeatedContent: UInt32 = 0
     /// The ESMTP parameters that the client gave with the envelope.
     package var options: EnvelopeOptions
     /// The cursor of the journal's producer after this message; empty for other mail.

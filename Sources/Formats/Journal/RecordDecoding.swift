@@ -152,6 +152,9 @@ private struct RecordReader {
             case AcceptTag.author:
                 var value = ByteReader(fields.bytes, in: range)
                 accept.author = try narrow(try value.readVariable())
+            case AcceptTag.repeatedContent:
+                var value = ByteReader(fields.bytes, in: range)
+                accept.repeatedContent = try narrow(try value.readVariable())
             case AcceptTag.pieces:
                 accept.content = try pieces(range)
                 hasContent = true

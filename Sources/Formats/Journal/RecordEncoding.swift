@@ -107,6 +107,11 @@ extension AcceptRecord {
             sink.variable(sink.length(UInt64(author)))
             sink.variable(UInt64(author))
         }
+        if repeatedContent != 0 {
+            sink.variable(AcceptTag.repeatedContent)
+            sink.variable(sink.length(UInt64(repeatedContent)))
+            sink.variable(UInt64(repeatedContent))
+        }
         if !options.isEmpty { options.write(to: &sink) }
         for unknown in unknownFields { sink.field(unknown.tag, unknown.bytes) }
     }

@@ -12,6 +12,8 @@ package enum StoredField: String, Sendable {
     /// A group of messages that are cancelled together.
     case batch
     case list
+    /// Marks bulk mail. The value is the identifier in its `List-Id` field, or empty.
+    case bulk
     /// Records the message's events even without a webhook. The value lists what is tracked: `opens`, `clicks`, both or neither.
     case events
     /// The index of the first envelope recipient that is an archive copy. All later ones are archive copies too.
@@ -21,13 +23,15 @@ package enum StoredField: String, Sendable {
 
     package func values(in fields: [[UInt8]]) -> [String] {
         let name = rawValue.utf8
+        let colon = name.count + 1
         return fields.compactMap { field in
-            guard field.first == 0x20, field.dropFirst().starts(with: name),
-                field.dropFirst(name.count + 1).first == 0x3a
+            guard field.count > colon, field[colon] == 0x3a, field[0] == 0x20, field.dropFirst().starts(with: name)
             else { return nil }
-            return String(decoding: field.dropFirst(name.count + 2), as: UTF8.self)
+            return String(decoding: field[(colon + 1)...], as: UTF8.self)
         }
     }
+
+    package func occurs(in fields: [[UInt8]]) -> Bool { !values(in: fields).isEmpty }
 }
 
 extension StoredField {
@@ -62,5 +66,18 @@ extension AcceptRecord {
     /// The number of recipients without the archive copies, which come last and are hidden from the sender.
     package var ownRecipientCount: Int {
         StoredField.archive.values(in: headerFields).first.flatMap { Int($0) }.map { max(0, $0) } ?? recipients.count
+    }
+
+    package var categoryNames: [MailCategories.Name] {
+        let list =
+            StoredField.list.values(in: headerFields).first
+            ?? StoredField.bulk.values(in: headerFields).first { !$0.isEmpty }
+        return MailCategories.names(list: list, tags: StoredField.tag.values(in: headerFields))
+    }
+
+    package var categories: MailCategories {
+        MailCategories(
+            categoryNames,
+            isBulk: StoredField.bulk.occurs(in: headerFields) || StoredField.list.occurs(in: headerFields))
     }
 }

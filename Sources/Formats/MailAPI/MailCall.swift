@@ -21,7 +21,7 @@ package struct MailCall: Sendable {
     /// The `Action` of a request to SES v1. The XML elements of the response are named after it.
     var action = ""
     private let maximumMessageSize: Int
-    private var recipients = 0
+    package private(set) var recipients = 0
     private var fieldBytes = 0
     private var steps = 0
 

@@ -228,13 +228,15 @@ package enum Note: Sendable {
         package let user: String
         /// The client's address and port; empty if the client authenticated as a user.
         package let client: String
+        package let categories: MailCategories
 
         init(
             id: MessageID, to: [UInt8], upstream: String, remote: String, status: Status, code: UInt16,
             enhanced: String, reply: [UInt8], attempt: UInt32, delay: Duration, queued: Duration, transaction: Duration,
             epoch: UInt64, next: Duration? = nil, replyClass: String = "", messageIDField: [UInt8] = [],
             recipient: UInt32 = 0,
-            journal: JournalID? = nil, user: String = "", client: String = ""
+            journal: JournalID? = nil, user: String = "", client: String = "",
+            categories: MailCategories = MailCategories()
         ) {
             self.id = id
             self.to = to
@@ -256,6 +258,7 @@ package enum Note: Sendable {
             self.journal = journal
             self.user = user
             self.client = client
+            self.categories = categories
         }
     }
 }

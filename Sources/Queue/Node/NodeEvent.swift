@@ -201,13 +201,14 @@ package final class Submission: Sendable {
     /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
     package let suppressedRecipients: [Address: Reply]?
     package let hold: Hold?
+    @Rare package private(set) var requestPart: RequestPart?
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
         messageIDField: [UInt8] = [], headerFields: [[UInt8]] = [], fingerprint: Fingerprint? = nil,
         clientAddress: String = "", helo: [UInt8] = [], user: String = "",
         tls: String = "", author: UInt32 = 0, suppressions: StoredSuppressions = StoredSuppressions(),
-        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil
+        suppressedRecipients: [Address: Reply]? = nil, hold: Hold? = nil, requestPart: RequestPart? = nil
     ) {
         self.id = id
         self.envelope = envelope
@@ -226,6 +227,7 @@ package final class Submission: Sendable {
         self.suppressions = suppressions
         self.suppressedRecipients = suppressedRecipients
         self.hold = hold
+        _requestPart = Rare(wrappedValue: requestPart)
     }
 
     package func replacing(
@@ -236,7 +238,8 @@ package final class Submission: Sendable {
             hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: headerFields, fingerprint: fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
-            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, hold: hold)
+            suppressions: suppressions ?? self.suppressions, suppressedRecipients: suppressedRecipients, hold: hold,
+            requestPart: requestPart)
     }
 }
 

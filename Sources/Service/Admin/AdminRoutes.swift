@@ -16,7 +16,7 @@ extension AdminAPI {
     private static let queueFilters =
         "to, from, user, client, provider, messageId, upstream, state, olderThan, uncertain"
     private static let actionKeys = "verb, ids[], filter{}, all, reason, upstream, now"
-    private static let senderKeys = "user, client, to, broadcast, reason"
+    private static let senderKeys = "user, client, to, broadcast, list, tag, content, traffic, reason"
 
     private static let cluster: Routes = [
         .get("me", .read, "the token's user and role") { try $0.currentUser($1) },

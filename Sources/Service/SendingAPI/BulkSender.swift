@@ -141,7 +141,10 @@ package struct BulkSender: Sendable {
     private func compose(_ recipient: Recipient, as id: MessageID) throws(RequestError) -> Batch.Composed {
         let call = try mail.call(to: recipient.address, recipient.values, maximumSize: maximumSize)
         let order = try MailSender.Order(call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
-        var composed = try MessageCopy.all(of: order, identity: nil)[0].tracked(as: id, tracking).get()
+        var copy = MessageCopy.all(of: order, identity: nil)[0]
+        // A broadcast is not checked for loops.
+        copy.mail.requestPart = nil
+        var composed = try copy.tracked(as: id, tracking).get()
         composed.identity = .produced
         return (composed, call.size)
     }

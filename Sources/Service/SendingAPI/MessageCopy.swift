@@ -36,6 +36,8 @@ struct MessageCopy: Sendable {
     /// Returns the copies of all valid entries, in order.
     static func all(of order: MailSender.Order, identity: String?) -> [MessageCopy] {
         lazy var attempt = identity ?? String(UInt64.random(in: 0 ... .max))
+        lazy var part = RequestPart(of: .random(in: 0 ... .max))
+        let isBulk = order.call.recipients >= BulkFields.leastRecipients
         var copies: [MessageCopy] = []
         let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
         for case (let entry, .success(var request)) in order.call.messages.enumerated() {
@@ -50,6 +52,9 @@ struct MessageCopy: Sendable {
                 let options = order.envelope?.options.choosing(recipients.lazy.map { positions[$0] ?? .max })
                 var copy = MessageCopy(request, at: entry, to: recipients, options, of: order, identity: identity)
                 copy.mail.stored = labels + copy.mail.stored
+                if isBulk { copy.mail.stored.append((.bulk, "")) }
+                if isSplit || order.call.messages.count > 1 { copy.mail.requestPart = part }
+                copy.mail.requestPart?.isSplit = groups.count > 1
                 copy.predecessors = predecessors
                 copy.rank =
                     copies.count == predecessors.answered
@@ -150,6 +155,8 @@ struct MessageCopy: Sendable {
                     MessageRepair.repair(RawMessage(message), defaults: .init(domain: "", author: nil), write: $0)
                 }
             }
+            var tracked = mail
+            tracked.requestPart?.untracked = sketch(of: message)
             if let plan = request.plan {
                 message = try collect {
                     plan.apply(
@@ -157,10 +164,18 @@ struct MessageCopy: Sendable {
                 }
             }
             let writer = LazyWriter(composed: message)
-            var tracked = mail
             (tracked.id, tracked.next) = (id, { writer.next() })
             return tracked
         }
+    }
+
+    private func sketch(of message: RequestBody) -> ContentSketch {
+        let size = 1 << 20
+        var sketch = ContentSketch(header: message[0..<size])
+        for start in stride(from: 0, to: message.count, by: size) { sketch.add(message[start..<start + size]) }
+        // To and Cc are in the header already, but mail from SMTP has its whole envelope in `to`.
+        sketch.add(recipients: (request.bcc + request.to).prefix(100).map(\.address.bytes))
+        return sketch
     }
 }
 

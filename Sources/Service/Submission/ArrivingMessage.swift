@@ -173,6 +173,9 @@ package final class ArrivingMessage {
         if purpose != .imported { fingerprint = recognition.finish(&piece, envelope, &summary, user: user) }
         if hasHeader { try processHeader(in: &piece, isWhole: true, user: user, senders) }
         finish(&piece)
+        let bulk = pipeline.bulkFields.take(from: &summary.headerFields, recipients: envelope.recipients.count)
+        // An import brings its own stored fields.
+        if let bulk, purpose != .imported { summary.headerFields.append(bulk) }
         guard stream != nil || piece.count > Node.inlineLimit && !staysInMemory else { return .inline(piece) }
         return .streamed(try await send(piece))
     }

@@ -26,14 +26,14 @@ package struct IncomingMessage {
         summary: borrowing ContentSummary,
         digest: MessageDigest? = nil, fingerprint: Fingerprint? = nil, client: String, helo: [UInt8] = [],
         tls: String = "", user: String = "", quota: Quota? = nil, suppressedRecipients: [Address: Reply]? = nil,
-        hold: Submission.Hold? = nil, origin: Origin = .client
+        hold: Submission.Hold? = nil, requestPart: RequestPart? = nil, origin: Origin = .client
     ) {
         submission = Submission(
             id: id, envelope: envelope, prefix: prefix, content: content, size: summary.size,
             hasEightBit: summary.hasEightBit,
             messageIDField: summary.messageID, headerFields: summary.headerFields, fingerprint: fingerprint,
             clientAddress: client, helo: helo, user: user, tls: tls, author: summary.author,
-            suppressedRecipients: suppressedRecipients, hold: hold)
+            suppressedRecipients: suppressedRecipients, hold: hold, requestPart: requestPart)
         self.quota = quota
         self.origin = origin
         _digest = Rare(wrappedValue: digest)

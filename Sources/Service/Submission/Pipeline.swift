@@ -49,8 +49,9 @@ package final class Pipeline: @unchecked Sendable {
     private(set) var keyField: [UInt8] = []
     /// Fields that are removed from SMTP mail.
     private(set) var removedFields: [[UInt8]] = []
-    /// Fields whose values are collected: those that routes match, the idempotency key, and options.
+    /// Fields whose values are collected: those that routes match, the idempotency key, options, and the marks of bulk mail.
     package private(set) var headerFields: [[UInt8]] = []
+    private(set) var bulkFields = BulkFields()
 
     /// Nil until the sending API has started.
     package var controlHeaders: (any ControlHeaderHandler)?
@@ -84,7 +85,9 @@ package final class Pipeline: @unchecked Sendable {
         isTrackingConfigured.store(tracking.url != nil, ordering: .relaxed)
         keyField = Array(settings.idempotencyHeader.lowercased().utf8)
         let key = keyField.isEmpty ? [] : [keyField]
-        headerFields = Route.headerFields(of: configuration.routes).map { Array($0.utf8) } + key + Pipeline.optionFields
+        let routed = Route.headerFields(of: configuration.routes).map { Array($0.utf8) }
+        headerFields = routed + key + Pipeline.optionFields + BulkFields.names
+        bulkFields = BulkFields(keeping: routed)
         removedFields = key + (settings.keepBcc ? [Recognition.returnPath] : Recognition.envelopeFields)
     }
 

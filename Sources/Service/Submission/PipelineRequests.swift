@@ -294,7 +294,7 @@ extension Pipeline {
                 id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
                 fingerprint: mail.fingerprint, client: mail.client, helo: mail.trace?.hello ?? [],
                 tls: mail.trace?.tls.map { String(decoding: $0.version, as: UTF8.self) } ?? "", user: mail.key.name,
-                suppressedRecipients: suppressed
+                suppressedRecipients: suppressed, requestPart: mail.requestPart
             )
             if mail.isProduced {
                 do {

@@ -87,6 +87,6 @@ extension Submission {
             id: id, envelope: envelope, prefix: prefix, content: content, size: size, hasEightBit: hasEightBit,
             messageIDField: messageIDField, headerFields: fields, fingerprint: fingerprint,
             clientAddress: clientAddress, helo: helo, user: user, tls: tls, author: author,
-            suppressedRecipients: suppressed, hold: hold)
+            suppressedRecipients: suppressed, hold: hold, requestPart: requestPart)
     }
 }

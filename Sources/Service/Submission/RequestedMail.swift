@@ -26,6 +26,8 @@ package struct RequestedMail: Sendable {
     package var identity: Identity
     /// Facts that are stored with the message but not sent.
     package var stored: [(field: StoredField, value: String)] = []
+    /// Nil for a request's only message, unless it is tracked.
+    package var requestPart: RequestPart?
     /// The message's id, if it was allocated in advance because the content contains it.
     package var id: MessageID?
     /// The lower-case names of header fields to remove.

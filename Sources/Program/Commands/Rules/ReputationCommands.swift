@@ -6,6 +6,10 @@ private let scopeOptions = [
     OptionSpec("client", "ADDRESS", "mail submitted from this IP address without a login"),
     OptionSpec("to", "ADDRESS", "only its mail to this recipient"),
     OptionSpec("broadcast", "ID", "only this broadcast"),
+    OptionSpec("list", "NAME", "only the mail of this list or List-Id"),
+    OptionSpec("tag", "TAG", "only its mail with this tag"),
+    OptionSpec("content", "HASH", "only the repeated message that baton status names"),
+    OptionSpec("traffic", "KIND", "only its bulk or its repeated mail"),
     OptionSpec("reason", "TEXT", "a reason for the audit log"),
 ]
 
@@ -30,7 +34,7 @@ let reputationCommands =
     }
 
 private struct ScopeRequest: Encodable {
-    let user, client, to, broadcast, reason: String?
+    let user, client, to, broadcast, list, tag, content, traffic, reason: String?
     let by = invoker
     var dryRun: Bool?
 
@@ -41,6 +45,10 @@ private struct ScopeRequest: Encodable {
         }
         (user, client, to) = (arguments.text("user"), arguments.text("client"), arguments.text("to"))
         (broadcast, reason) = (arguments.text("broadcast"), arguments.text("reason"))
+        list = arguments.text("list")
+        tag = arguments.has("tag") ? arguments.texts("tag").joined(separator: ",") : nil
+        content = arguments.text("content")
+        traffic = arguments.text("traffic")
     }
 }
 
@@ -50,11 +58,8 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
         var question = request
         question.dryRun = true
         let preview: ReputationAnswer = try client.post(path, question)
-        var lines =
+        let lines =
             preview.holds + ["\(verb): \(counted(preview.matched, "message"))"] + preview.samples.map { "  " + $0 }
-        if verb == "cancel" {
-            lines.append("this cancels all mail under the hold; after a loop, also unrelated mail to that recipient")
-        }
         let text = lines.map { printable($0) }.joined(separator: "\n")
         if arguments.has("dry-run") {
             try arguments.output(preview) { Output.line(text) }

@@ -101,7 +101,8 @@ extension Node {
         }
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
-        var sketch: ContentSketch?
+        let repetition = watchesSenders ? findRepetition(in: submission) : nil
+        if let repetition, mayWrite(4) { record.repeatedContent = repetition.content }
         do throws(EncodingTooLong) {
             switch submission.content {
             case .inline(let content):
@@ -119,7 +120,6 @@ extension Node {
                 defer { endStream(in: arriving.journal, now, &effects) }
                 key = try acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
                 holdOrBounce(key, submission, content: arriving.header, now, &effects)
-                sketch = arriving.sketch
             }
         } catch {
             return effects.append(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
@@ -133,7 +133,7 @@ extension Node {
         inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
         if has(.acceptBeforeCommit) { effects.append(.answer(ticket, .queued(submission.id))) }
         rollIfFull(now, &effects)
-        if watchesSenders { countCopy(submission, streamed: sketch, now, &effects) }
+        if let repetition { count(repetition, of: key, now, &effects) }
     }
 
     @inline(__always)
@@ -212,9 +212,9 @@ extension Node {
         let key = queue.insert(message)
         if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
         journals.add(key, size: size, to: journal, of: queue)
-        if !record.headerFields.isEmpty, !StoredField.events.values(in: record.headerFields).isEmpty {
-            journals[journal]?.events.hasMarkedMail = true
-        }
+        guard !record.headerFields.isEmpty else { return key }
+        if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.hasMarkedMail = true }
+        if watchesSenders, !queue[key].categories.isEmpty { shared.senders.learn(record.categoryNames) }
         return key
     }
 

@@ -340,7 +340,7 @@ extension Node {
                         next: result.due.map { max(.zero, $0 - now.wall) },
                         replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
                         recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
-                        client: queue[key].clientAddress))))
+                        client: queue[key].clientAddress, categories: queue[key].categories))))
     }
 
     /// Removes a message from the index once all its recipients are finished, none is kept, and their outcomes are committed.

@@ -204,7 +204,7 @@ extension Node {
         case .bounce: return .failed(reply)
         case .bounceUnknownUser: return verdict(forUnknownUser: address, reply, of: job, at: lane, now, &effects)
         case .bounceUnknownDomain:
-            countBounce(to: address, of: job, now, &effects)
+            countBounce(to: address, of: job, isDomainDead: true, now, &effects)
             return .failed(reply)
         case .bounceUnlessStorm:
             let failure = Failure(upstream: lane, reply: reply, stage: stage)

@@ -26,6 +26,8 @@ package struct FeedbackEvent: Hashable, Sendable {
     /// The message's journal, and the time of the outcome that recorded the upstream's 250; nil if they are unknown.
     package var journal: JournalID?
     package var sentAt: WallTime?
+    /// Nil if they are unknown.
+    package var categories: MailCategories?
 
     package init(
         _ kind: FeedbackKind, of message: MessageID?, upstream: String, recipient: Address, code: Int? = nil,

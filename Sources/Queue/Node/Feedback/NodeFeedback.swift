@@ -110,7 +110,7 @@ extension Node {
                 submitted: submitted, isConfirmed: isConfirmed, now, &effects)
         }
         if isConfirmed || [.badRecipient, .badDomain].contains(found?.replyClass) {
-            countReport(event, provider, now, &effects)
+            countReport(event, provider, isDomainDead: found?.replyClass == .badDomain, now, &effects)
         }
     }
 

@@ -85,6 +85,7 @@ extension Node {
             record.concerns = old.concerns
             record.isUncertain = old.isUncertain
             record.author = old.author
+            record.repeatedContent = old.repeatedContent
             if let original {
                 (record.user, record.clientAddress) = (original.user, original.clientAddress)
                 record.headerFields = original.headerFields.filter { StoredField.archive.values(in: [$0]).isEmpty }

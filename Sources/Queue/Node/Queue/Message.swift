@@ -60,6 +60,8 @@ struct Message: ~Copyable, Sendable {
     private var traits: Traits = []
     /// Kept apart from `options`, so that a campaign with a priority needs no `Exception` per message.
     let priority: Int8?
+    /// See `AcceptRecord.repeatedContent`.
+    let repeatedContent: UInt32
     /// The cached segment that holds the accept frame, if any.
     var segment: RecentSegments.Key?
     /// Whether the message waits for the send time that its sender chose.
@@ -89,6 +91,7 @@ struct Message: ~Copyable, Sendable {
         priority = options.priority
         if priority != nil { options.priority = nil }
         author = accept.author
+        repeatedContent = accept.repeatedContent
         hasWarned = !accept.recipients.indices.contains { options.recipient($0).wants(.delay) }
         isScheduled = options.hold != nil
         firstRun = runs.first ?? ContentPiece(offset: 0, count: 0)
@@ -112,6 +115,7 @@ struct Message: ~Copyable, Sendable {
                 if exception == nil { exception = Exception() }
                 exception?.batches = batches
             }
+            if case let categories = accept.categories, !categories.isEmpty { except().categories = categories }
         }
         if isScheduled { scheduleStart(now) }
         if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
@@ -135,6 +139,7 @@ struct Message: ~Copyable, Sendable {
     var offset: UInt64 { firstRun.offset }
 
     var list: String? { exception?.list }
+    var categories: MailCategories { exception?.categories ?? MailCategories() }
 
     func isInBatch(_ id: String) -> Bool { exception?.batches.contains(id) == true }
 
@@ -283,11 +288,12 @@ extension Message {
         var concerns: MessageID?
         var options = EnvelopeOptions()
         var start: WallTime?
-        var pendingCommand: PendingCommand?
+        @Rare var pendingCommand: PendingCommand? = nil
         var removals: [Int: Removal] = [:]
         /// The ids of the batches with which the message can be cancelled.
         var batches: [String] = []
         var list: String?
+        var categories = MailCategories()
         /// The latest parked entry of each recipient domain. It may have been released since.
         var parkedEntries: [UInt64: ParkedKey] = [:]
         var keptCount: Int32 = 0

@@ -68,9 +68,9 @@ package struct MailRule: Hashable, Sendable {
         let isRedirection = record.key.hasPrefix(bytes: MailRule.redirection)
         guard isRedirection || record.key.hasPrefix(bytes: MailRule.suspension) else { return nil }
         let prefix = isRedirection ? MailRule.redirection : MailRule.suspension
-        let scope = SenderScope(
-            user: texts[.user], client: texts[.client], to: texts[.address], broadcast: texts[.broadcast])
-        guard let subject = scope.map(Subject.sender) ?? record.key.removing(prefix: prefix).flatMap(Subject.init(key:))
+        guard
+            let subject = texts.scope.map(Subject.sender)
+                ?? record.key.removing(prefix: prefix).flatMap(Subject.init(key:))
         else { return nil }
         switch texts[.action] {
         case "reject" where !isRedirection: action = .reject
@@ -90,10 +90,7 @@ package struct MailRule: Hashable, Sendable {
         var texts = RecordTexts()
         texts[.action] = action.word
         if case .redirect(let upstream) = action { texts[.upstream] = upstream }
-        if case .sender(let scope) = subject {
-            (texts[.user], texts[.client]) = (scope.user ?? "", scope.client ?? "")
-            (texts[.address], texts[.broadcast]) = (scope.to ?? "", scope.broadcast ?? "")
-        }
+        if case .sender(let scope) = subject { texts.set(scope) }
         texts[.by] = String(by.prefix(64))
         texts[.reason] = String(reason.prefix(400))
         texts.at = at
@@ -169,7 +166,7 @@ struct MailRules: Sendable {
     private(set) var all: [String: MailRule] = [:]
     private var suspensions: [MailRule.Subject: MailRule] = [:]
     private var redirections: [MailRule.Subject: MailRule] = [:]
-    private(set) var senders: [SenderScope: MailRule] = [:]
+    private(set) var senders = SenderHolds()
     /// The earliest time at which a rule expires.
     private(set) var nextEnd: WallTime?
     /// The `ClusterRecords.changes(ofKind:)` at which the rules were read.
@@ -184,7 +181,7 @@ struct MailRules: Sendable {
             if case .redirect = rule.action {
                 redirections[rule.subject] = rule
             } else if case .sender(let scope) = rule.subject {
-                senders[scope] = rule
+                senders.add(rule, for: scope)
             } else {
                 suspensions[rule.subject] = rule
             }
@@ -193,8 +190,6 @@ struct MailRules: Sendable {
     }
 
     var isEmpty: Bool { all.isEmpty }
-
-    func holds(_ scope: SenderScope) -> Bool { senders[scope] != nil || senders[scope.sender] != nil }
 
     private func suspension(_ subject: MailRule.Subject, at now: WallTime) -> MailRule? {
         suspensions[subject].flatMap { $0.isInForce(at: now) ? $0 : nil }

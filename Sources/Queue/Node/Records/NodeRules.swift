@@ -22,9 +22,7 @@ extension Node {
                 effects.append(.note(.ruleEnded(rule)))
             }
         }
-        for scope in before.senders.keys where shared.rules.senders[scope] == nil {
-            shared.senders.forgive(scope, at: now)
-        }
+        shared.senders.follow(shared.rules.senders, at: now)
         applyNewRules(since: before, now, &effects)
     }
 
@@ -36,7 +34,7 @@ extension Node {
             guard case .toDomain(let domain)? = (shared.rules.all[key] ?? before.all[key])?.subject else { continue }
             domains.insert(domain)
         }
-        let holdsSender = shared.rules.senders.keys.contains { before.senders[$0] == nil }
+        let holdsSender = !shared.rules.senders.scopes.isSubset(of: before.senders.scopes)
         guard !domains.isEmpty || holdsSender, state == .serving else { return }
         waits.review.generation += 1
         for domain in domains { waits.review.rulesChanged[domain] = waits.review.generation }

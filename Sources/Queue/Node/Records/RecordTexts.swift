@@ -16,6 +16,10 @@ struct RecordTexts: Sendable {
         case user = 8
         case client = 9
         case broadcast = 10
+        case list = 11
+        case tag = 12
+        case content = 13
+        case traffic = 14
     }
 
     private var texts: [UInt64: String] = [:]
@@ -36,6 +40,25 @@ struct RecordTexts: Sendable {
     subscript(_ tag: Tag) -> String {
         get { texts[tag.rawValue] ?? "" }
         set { texts[tag.rawValue] = newValue.isEmpty ? nil : newValue }
+    }
+
+    var scope: SenderScope? {
+        var scope = SenderScope(
+            user: self[.user], client: self[.client], to: self[.address], broadcast: self[.broadcast])
+        scope?.list = texts[Tag.list.rawValue]
+        scope?.tag = texts[Tag.tag.rawValue]
+        scope?.content = texts[Tag.content.rawValue]
+        scope?.traffic = SenderScope.Traffic(rawValue: self[.traffic])
+        return scope
+    }
+
+    mutating func set(_ scope: SenderScope) {
+        let values: [Tag: String?] = [
+            .user: scope.user, .client: scope.client, .address: scope.to, .broadcast: scope.broadcast,
+            .list: scope.list,
+            .tag: scope.tag, .content: scope.content, .traffic: scope.traffic?.rawValue,
+        ]
+        for (tag, value) in values { self[tag] = value ?? "" }
     }
 
     var at: WallTime {

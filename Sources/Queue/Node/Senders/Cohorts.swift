@@ -1,3 +1,5 @@
+internal import Primitives
+
 /// A sender's recipients, grouped by the time at which they were tried.
 ///
 /// A late bounce is added to the cohort in which its message was sent. So reports that arrive in a burst cannot inflate the
@@ -15,20 +17,37 @@ struct Cohorts: Sendable {
         }
     }
 
+    /// Consecutive cohorts with too many bounces or complaints.
+    struct Run {
+        let count, tried: Int
+        let times: Range<Int>
+    }
+
+    private struct Report {
+        let time: Int
+        let counts: Counts
+        let categories: MailCategories
+    }
+
     static let maximumCount = 64
+    /// Of each kind. It is more than a finding needs.
+    private static let maximumReports = 200
     /// The most seconds by which the send time in a report can be later than the time of the try.
     private static let commitDelay = 2
 
     /// Oldest first. A cohort lasts until the next one starts. Times are Unix seconds.
     private(set) var all: [(start: Int, counts: Counts)] = []
     private var lastTry = 0
+    /// The latest reports, which show what mail is to blame.
+    private var bounces: [Report] = []
+    private var complaints: [Report] = []
 
     var tried: Int { all.reduce(0) { $0 + $1.counts.tried } }
 
     func covers(_ time: Int) -> Bool { time >= all.first?.start ?? .max && time <= lastTry + Cohorts.commitDelay }
 
     /// Returns the cohort's index; nil for a report on mail that was not counted.
-    mutating func add(_ counts: Counts, at time: Int) -> Int? {
+    mutating func add(_ counts: Counts, of categories: MailCategories? = nil, at time: Int) -> Int? {
         if counts.tried > 0, time > all.last?.start ?? .min {
             if all.count == Cohorts.maximumCount { merge(at: time) }
             all.append((time, Counts()))
@@ -38,7 +57,38 @@ struct Cohorts: Sendable {
         if counts.tried > 0 { lastTry = max(lastTry, time) }
         guard let index = all.lastIndex(where: { $0.start <= time }) else { return nil }
         all[index].counts.add(counts)
+        if let categories {
+            let report = Report(time: time, counts: counts, categories: categories)
+            if counts.bounced > 0 { bounces = bounces.suffix(Self.maximumReports - 1) + [report] }
+            if counts.complained > 0 { complaints = complaints.suffix(Self.maximumReports - 1) + [report] }
+        }
         return index
+    }
+
+    /// Keeps only those reports that are known to be about other mail than this.
+    mutating func discountReports(on held: MailCategories) {
+        bounces.removeAll { held.isSubset(of: $0.categories) }
+        complaints.removeAll { held.isSubset(of: $0.categories) }
+        for index in all.indices {
+            all[index].counts.bounced = 0
+            all[index].counts.complained = 0
+        }
+        for report in bounces { _ = add(Counts(bounced: report.counts.bounced), at: report.time) }
+        for report in complaints { _ = add(Counts(complained: report.counts.complained), at: report.time) }
+    }
+
+    /// The categories that most of a run's reports have.
+    func majority(in run: Run, by measure: (Counts) -> Int) -> (keys: [UInt32], isBulk: Bool) {
+        var weights: [MailCategories: Int] = [:]
+        for report in bounces + complaints where run.times.contains(report.time) {
+            weights[report.categories, default: 0] += measure(report.counts)
+        }
+        var byKey: [UInt32: Int] = [:]
+        for (categories, weight) in weights {
+            for key in Set(categories.keys) { byKey[key, default: 0] += weight }
+        }
+        let half = weights.values.reduce(0, +) / 2
+        return (byKey.filter { $0.value > half }.keys.sorted(), weights.filter(\.key.isBulk).values.reduce(0, +) > half)
     }
 
     /// Merges the two adjacent cohorts with the fewest recipients relative to their age, so recent mail keeps a fine resolution.
@@ -54,7 +104,7 @@ struct Cohorts: Sendable {
     mutating func keep(_ times: ClosedRange<Int>) { all.removeAll { !times.contains($0.start) } }
 
     /// Finds consecutive cohorts, including the one at `index`, whose `measure` totals at least `least` and `rate` of the tries.
-    func run(around index: Int, count least: Int, rate: Double, of measure: (Counts) -> Int) -> (count: Int, of: Int)? {
+    func run(around index: Int, count least: Int, rate: Double, of measure: (Counts) -> Int) -> Run? {
         var (end, count, tried) = (0, 0, 0)
         for start in 0...index {
             while end < all.count, end <= index || count < least {
@@ -63,7 +113,9 @@ struct Cohorts: Sendable {
             guard count >= least else { return nil }
             let isClose = start > 0 && all[start].start - all[start - 1].start <= Cohorts.commitDelay
             if Double(count) >= rate * Double(tried + (isClose ? all[start - 1].counts.tried : 0)) {
-                return (count, max(count, tried))
+                return Run(
+                    count: count, tried: max(count, tried),
+                    times: all[start].start..<(end < all.count ? all[end].start : .max))
             }
             (count, tried) = (count - measure(all[start].counts), tried - all[start].counts.tried)
         }

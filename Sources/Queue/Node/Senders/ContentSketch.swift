@@ -1,11 +1,10 @@
 internal import Glibc
 internal import Primitives
-internal import SMTP
 
-/// Checksums of a message's subject and body. They omit what differs when an application composes the same message again:
-/// the other header fields, MIME boundaries and content ids.
+/// Checksums of what a reader sees of a message: its author, visible recipients, subject and body. They omit what differs when
+/// an application composes the same message again: the other header fields, MIME boundaries and content ids.
 package struct ContentSketch: Sendable {
-    private var subject = CRC32C()
+    private var header = CRC32C()
     private var body = CRC32C()
     /// The time of day in the `Date` field, in seconds.
     private(set) var date: Int32?
@@ -14,26 +13,29 @@ package struct ContentSketch: Sendable {
 
     /// Reads the header, which must be complete in the message's first piece. The caller must then pass that piece to `add`.
     package init(header piece: [UInt8]) {
-        var (isSubject, length) = (false, 0)
+        var (isVisible, length) = (false, 0)
         _ = ContentSketch.lines(of: piece[...]) { line in
             length += line.count
-            if line[0] != 0x20, line[0] != 0x09 { isSubject = line.hasWord("subject:") }
-            if isSubject { subject.update(line) }
+            if line[0] != 0x20, line[0] != 0x09 {
+                isVisible =
+                    line.hasWord("subject:") || line.hasWord("to:") || line.hasWord("cc:") || line.hasWord("from:")
+            }
+            if isVisible { header.update(line) }
             if line.hasWord("date:") { date = ContentSketch.timeOfDay(line.dropFirst(5)) }
             return line.count > 2
         }
         unreadHeader = length
     }
 
-    /// Hashes of the subject, and of subject and body. The multiplication spreads them over all bits.
-    var subjectKey: UInt64 { (UInt64(subject.value) + 1) &* 0x9e37_79b9_7f4a_7c15 }
-    package var key: UInt64 { (subjectKey ^ UInt64(body.value)) &* 0x9e37_79b9_7f4a_7c15 }
+    /// Hashes of the header, and of header and body. The multiplication spreads them over all bits.
+    var headerKey: UInt64 { (UInt64(header.value) + 1) &* 0x9e37_79b9_7f4a_7c15 }
+    package var key: UInt64 { (headerKey ^ UInt64(body.value)) &* 0x9e37_79b9_7f4a_7c15 }
 
     package mutating func add(_ piece: [UInt8]) {
         let text = partialLine.isEmpty ? piece.dropFirst(unreadHeader) : (partialLine + piece)[...]
         let end = ContentSketch.lines(of: text) { line in
             let isGenerated =
-                line.hasWord("--") || line.hasWord("content-type:") || line.hasWord("content-id:")
+                line.isBoundary || line.hasWord("content-type:") || line.hasWord("content-id:")
                 || line.hasWord(" boundary=") || line.hasWord("\tboundary=")
             if !isGenerated { body.update(line) }
             return true
@@ -41,13 +43,9 @@ package struct ContentSketch: Sendable {
         (unreadHeader, partialLine) = (0, Array(text.dropFirst(end).prefix(1000)))
     }
 
-    /// Hashes a complete message with tracking links. The links differ per copy, so it hashes only the size and the other text.
-    package mutating func add(tracked message: [UInt8]) {
-        body = CRC32C(UInt32(truncatingIfNeeded: (message.count - unreadHeader) / 64))
-        for part in MessageText.all(in: message) {
-            let words = (part.text ?? []).split { $0 <= 0x20 || $0 == 0x22 || $0 == 0x27 || $0 == 0x3c }
-            for word in words where !word.starts(with: "http".utf8) { body.update(word) }
-        }
+    /// Adds the envelope of a message that is split into one copy for each recipient.
+    package mutating func add(recipients: [[UInt8]]) {
+        for address in recipients { header.update(address.span.bytes) }
     }
 
     /// Visits complete lines while `visit` returns true, and returns their total length.
@@ -73,6 +71,10 @@ package struct ContentSketch: Sendable {
 }
 
 extension UnsafeBufferPointer<UInt8> {
+    /// Whether the line looks like a MIME delimiter, unlike `--> https://example.com/7` or `-- host 7 is down`.
+    @inline(__always)
+    fileprivate var isBoundary: Bool { hasWord("--") && !contains(0x20) }
+
     /// Whether the line starts with this word, in any case.
     @inline(__always)
     fileprivate func hasWord(_ word: StaticString) -> Bool {

@@ -13,6 +13,8 @@ struct CopyCounter: Sendable {
         var date: Int32?
         /// The copies that this node accepted in about the last two seconds, which its peers may not have counted yet.
         var burst = 0.0
+        /// When the loop was last reported.
+        var reported = -Double.infinity
     }
 
     static let limit = 50.0
@@ -30,7 +32,8 @@ struct CopyCounter: Sendable {
         return seen[slot] == tag
     }
 
-    /// Counts a copy that this node accepted, and returns whether the message loops. Nil if the copy does not count.
+    /// Counts a copy that this node accepted, and returns whether to report a loop, at most once a second. Nil if the copy
+    /// does not count.
     mutating func add(_ key: UInt64, date: Int32?, nodes: Int, at time: Double) -> Bool? {
         guard let slot = slot(of: key, at: time) else { return nil }
         let (elapsed, previous) = (time - buckets[slot].arrival, buckets[slot].date)
@@ -39,7 +42,10 @@ struct CopyCounter: Sendable {
         if let date, let previous, Double(abs(date - previous)) - elapsed >= 30 { return nil }
         buckets[slot].level = min(buckets[slot].level + 1, CopyCounter.limit)
         buckets[slot].burst = buckets[slot].burst * max(0, 1 - elapsed / 2) + 1
-        return buckets[slot].level >= CopyCounter.limit || buckets[slot].burst >= Double(max(10, 75 / nodes))
+        let isLoop = buckets[slot].level >= CopyCounter.limit || buckets[slot].burst >= Double(max(10, 75 / nodes))
+        guard isLoop, time - buckets[slot].reported >= 1 else { return false }
+        buckets[slot].reported = time
+        return true
     }
 
     mutating func addFromPeer(_ count: Int, of key: UInt64, at time: Double) {

@@ -6,41 +6,30 @@ internal import SMTP
 
 /// Feeds the `SenderWatch`, and turns its findings into warnings and rules.
 extension Node {
-    /// Once a sender has this many holds for mail loops or broadcasts, the next finding holds all of that sender's mail.
-    private static let partialHoldsPerSender = 10
-
     var watchesSenders: Bool { configuration.senderReputation.policy != .off }
 
     // MARK: Loops
 
-    /// Detects mail loops. Tests for a recently seen recipient, then subject, then body: the cheaper tests rule out most mail.
-    mutating func countCopy(
-        _ submission: Submission, streamed: ContentSketch?, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
-        var (sketch, hasBody) = (streamed, streamed != nil)
-        for address in submission.envelope.recipients.prefix(2 * Node.partialHoldsPerSender) {
-            let recipient = nameKey(address.bytes)
-            guard shared.senders.copies.recurs(recipient), !mayGetCopies(address) else { continue }
-            let inline: [UInt8]? = if case .inline(let content) = submission.content { content } else { nil }
-            guard var known = sketch ?? inline.map(ContentSketch.init(header:)) else { continue }
-            defer { sketch = known }
-            guard shared.senders.copies.recurs(known.subjectKey ^ recipient) else { continue }
-            if !hasBody, let inline {
-                // Untracked API mail also has an `events` field, but an empty one, so its presence does not show tracking.
-                let isTracked = [StoredField.events, .list].contains {
-                    $0.values(in: submission.headerFields).contains { !$0.isEmpty }
-                }
-                if isTracked { known.add(tracked: inline) } else { known.add(inline) }
-                hasBody = true
-            }
-            guard shared.senders.copies.recurs(known.key ^ recipient),
-                submission.user.isEmpty || IPAddress(client: submission.clientAddress) != nil,
-                let sender = watched(user: submission.user, client: submission.clientAddress)
-            else { continue }
-            shared.senders.count(
-                copy: known.key, date: known.date, sender.part(to: address), nodes: cluster.otherNodes.count + 1,
-                at: now)
+    mutating func findRepetition(in submission: Submission) -> Repetition? {
+        var sketch: ContentSketch?
+        if case .streamed(let stream) = submission.content { sketch = inbound.arrivals.streams[stream]?.sketch }
+        let repetition = shared.senders.findRepetition(in: submission, streamed: sketch) { address in
+            configuration.recipients.isArchive(address) || address == configuration.recipients.redirect
+                || configuration.senderReputation.exempts(address)
         }
+        // Imported and restored mail has its user, but no client.
+        guard repetition != nil, submission.user.isEmpty || IPAddress(client: submission.clientAddress) != nil else {
+            return nil
+        }
+        return repetition
+    }
+
+    mutating func count(_ repetition: Repetition, of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+        let (user, client) = (queue[key].userName, queue[key].clientAddress)
+        shared.senders.count(
+            repetition, origin: queue[key].originKey,
+            sender: { configuration.senderReputation.scope(user: user, client: client) },
+            nodes: cluster.otherNodes.count + 1, at: now)
         holdSenders(now, &effects)
     }
 
@@ -48,16 +37,10 @@ extension Node {
     mutating func sketch(_ piece: [UInt8], of stream: StreamID) {
         var sketch = inbound.arrivals.streams[stream]?.sketch
         if inbound.arrivals.streams[stream]?.pieces.isEmpty == true {
-            let new = ContentSketch(header: piece)
-            if shared.senders.copies.recurs(new.subjectKey) { sketch = new }
+            sketch = shared.senders.beginSketch(piece)
         }
         sketch?.add(piece)
         inbound.arrivals.keep(sketch, of: stream)
-    }
-
-    private func mayGetCopies(_ address: Address) -> Bool {
-        configuration.recipients.isArchive(address) || address == configuration.recipients.redirect
-            || configuration.senderReputation.exemptRecipients.contains { $0.matches(address.lookupKey.utf8) }
     }
 
     // MARK: Bounces and complaints
@@ -80,25 +63,33 @@ extension Node {
             .init(scope: watched(key), time: time, counts: .init(tried: tried, first: first)), key: hash, at: now)
     }
 
-    mutating func countBounce(to address: Address, of job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func countBounce(
+        to address: Address, of job: JobKey, isDomainDead: Bool = false, _ now: Now, _ effects: inout [NodeEffect]
+    ) {
         let key = queue.jobs[job].message
         guard blamesSender(address, queue.jobs[job].provider, now) else { return }
         shared.senders.report(
-            .init(scope: watched(key), time: now.wall.unixSeconds, counts: .init(bounced: 1)),
+            .init(
+                scope: watched(key), time: now.wall.unixSeconds, counts: .init(bounced: 1),
+                categories: queue[key].categories, deadDomain: isDomainDead ? address.destinationKey : nil),
             accepted: queue[key].accepted,
             at: now)
         holdSenders(now, &effects)
     }
 
     /// Counts a complaint, or a late hard bounce.
-    mutating func countReport(_ event: FeedbackEvent, _ provider: ProviderID, _ now: Now, _ effects: inout [NodeEffect])
-    {
-        guard let sentAt = event.sentAt, let sender = watched(user: event.user, client: event.client),
+    mutating func countReport(
+        _ event: FeedbackEvent, _ provider: ProviderID, isDomainDead: Bool = false, _ now: Now,
+        _ effects: inout [NodeEffect]
+    ) {
+        guard let sentAt = event.sentAt,
+            let sender = configuration.senderReputation.scope(user: event.user, client: event.client),
             blamesSender(event.recipient, provider, now)
         else { return }
         let entry = SenderWatch.Entry(
             scope: shared.senders.scope(of: sender, journal: event.journal, sentAt: sentAt), time: sentAt.unixSeconds,
-            counts: event.kind == .complained ? .init(complained: 1) : .init(bounced: 1))
+            counts: event.kind == .complained ? .init(complained: 1) : .init(bounced: 1), categories: event.categories,
+            deadDomain: isDomainDead ? event.recipient.destinationKey : nil)
         shared.senders.report(entry, accepted: event.message?.ulid.time ?? sentAt, at: now)
         holdSenders(now, &effects)
     }
@@ -110,33 +101,20 @@ extension Node {
 
     private func watched(_ key: MessageKey) -> SenderScope? {
         let journal = queue[key].journal
-        return watched(user: queue[key].userName, client: queue[key].clientName)?
+        return configuration.senderReputation.scope(user: queue[key].userName, client: queue[key].clientName)?
             .part(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
-    }
-
-    /// The scope under which this sender's mail is counted; nil if the sender is exempt or senders are not watched.
-    private func watched(user: String, client: String) -> SenderScope? {
-        let settings = configuration.senderReputation
-        if user.isEmpty, !settings.exemptClients.isEmpty, let address = IPAddress(client: client),
-            settings.exemptClients.contains(where: { $0.contains(address) })
-        {
-            return nil
-        }
-        return watchesSenders && !settings.exemptUsers.contains(user) ? SenderScope(user: user, client: client) : nil
     }
 
     // MARK: Sharing, and volume
 
     /// Once per heartbeat: publishes this node's counts and applies holds. Every ten seconds it also checks for unusual volume.
     mutating func reviewSenders(_ now: Now, _ effects: inout [NodeEffect]) {
-        shared.senders.flush(at: now)
         let nodes = cluster.otherNodes.count + 1
-        if let value = shared.senders.gossip.publish(incarnation: configuration.incarnation, nodes: nodes) {
+        if let value = shared.senders.publish(incarnation: configuration.incarnation, nodes: nodes, at: now) {
             cluster.describe(SenderGossip.record, value)
         }
         holdSenders(now, &effects)
-        guard now.instant >= shared.senders.nextReview else { return }
-        shared.senders.nextReview = now.instant + .seconds(10)
+        guard shared.senders.beginReview(at: now.instant) else { return }
         for (sender, count) in shared.senders.volumes where count >= UsualVolume.leastUnusual {
             guard let usual = usualVolume(of: sender, now), usual.isExceeded(by: count, at: now.wall) else { continue }
             let reason = "\(count) recipients in this hour, against at most \(usual.peak) before"
@@ -168,18 +146,14 @@ extension Node {
     // MARK: Holds and warnings
 
     private mutating func holdSenders(_ now: Now, _ effects: inout [NodeEffect]) {
-        while var (scope, reason) = shared.senders.urgent.popLast() {
+        if mayWrite(4) { shared.senders.allowNarrowScopes() }
+        while let (scope, reason) = shared.senders.takeHold(at: now) {
             // The finding stays a warning if older nodes would ignore a hold rule, or if there are too many rules already.
-            guard configuration.senderReputation.policy == .hold, mayWrite(3), !shared.rules.holds(scope),
+            guard configuration.senderReputation.policy == .hold, mayWrite(3),
                 shared.rules.all.count < MailRule.maximumCount / 2
             else { continue }
             // A broadcast that has finished has no mail to hold.
             if let id = scope.broadcast.flatMap({ ULID(text: $0) }), journals[JournalID(id)] == nil { continue }
-            if scope != scope.sender,
-                shared.rules.senders.keys.count(where: scope.sender.contains) >= Node.partialHoldsPerSender
-            {
-                (scope, reason) = (scope.sender, "\(reason), and \(Node.partialHoldsPerSender) other holds exist")
-            }
             let rule = MailRule(.sender(scope), .hold, by: Node.ownName, reason: reason, at: now.wall)
             if (try? shared.records.set([rule.write], at: now.wall)) != nil { recordsChanged(now, &effects) }
         }
@@ -187,15 +161,13 @@ extension Node {
 
     /// The rule that holds this recipient because of its sender, unless the operator has released it since.
     func senderHold(on recipient: Recipient, of key: MessageKey) -> MailRule? {
-        guard !shared.rules.senders.isEmpty else { return nil }
-        return queue[key].scopes(to: recipient.address).compactMap { shared.rules.senders[$0] }
-            .first { $0.at > recipient.released }
+        shared.rules.senders.rule(for: recipient, of: queue[key])
     }
 
     func senderProblems(at now: Now) -> [Problem] {
         shared.senders.findings.sorted { $0.key.key < $1.key.key }.compactMap { scope, finding in
-            guard finding.until > now.instant, !shared.rules.holds(scope),
-                watched(user: scope.user ?? "", client: scope.client ?? "") != nil
+            guard finding.until > now.instant, !shared.rules.senders.contains(scope),
+                configuration.senderReputation.scope(user: scope.user ?? "", client: scope.client ?? "") != nil
             else { return nil }
             let isTooOld = configuration.senderReputation.policy == .hold && !mayWrite(3)
             return Problem(
@@ -210,10 +182,18 @@ extension Node {
     }
 }
 
-extension Message {
-    /// The scopes that include this message's copy for a recipient.
-    func scopes(to address: Address) -> [SenderScope] {
-        guard let sender = SenderScope(user: userName, client: clientName) else { return [] }
-        return [sender, sender.part(to: address), sender.part(broadcast: journal)]
+extension SenderReputationSettings {
+    fileprivate func exempts(_ recipient: Address) -> Bool {
+        exemptRecipients.contains { $0.matches(recipient.lookupKey.utf8) }
+    }
+
+    /// The scope under which this sender's mail is counted; nil if the sender is exempt or senders are not watched.
+    fileprivate func scope(user: String, client: String) -> SenderScope? {
+        if user.isEmpty, !exemptClients.isEmpty, let address = IPAddress(client: client),
+            exemptClients.contains(where: { $0.contains(address) })
+        {
+            return nil
+        }
+        return policy != .off && !exemptUsers.contains(user) ? SenderScope(user: user, client: client) : nil
     }
 }

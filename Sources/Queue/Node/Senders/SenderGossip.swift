@@ -6,6 +6,7 @@ package struct SenderGossip: Sendable {
     package struct News {
         var entries: [SenderWatch.Entry] = []
         var copies: [(key: UInt64, count: Int)] = []
+        var names: [MailCategories.Name] = []
         /// Some of the peer's counts were missed.
         var hasGap = false
 
@@ -26,7 +27,7 @@ package struct SenderGossip: Sendable {
     package init() {}
 
     mutating func add(_ entry: SenderWatch.Entry) {
-        if let index = entries.suffix(64).lastIndex(where: { $0.time == entry.time && $0.scope == entry.scope }) {
+        if let index = entries.suffix(64).lastIndex(where: entry.canMerge) {
             entries[index].counts.add(entry.counts)
         } else if entries.count < 4096 {
             if entry.scope != nil { entries.append(entry) }
@@ -39,7 +40,9 @@ package struct SenderGossip: Sendable {
     mutating func add(copy key: UInt64) { if copies.count < 256 || copies[key] != nil { copies[key, default: 0] += 1 } }
 
     /// The record's next value; nil if there is nothing new.
-    mutating func publish(incarnation: UInt64, nodes: Int) -> [UInt8]? {
+    ///
+    /// - Parameter names: Nil before cluster version 4, whose nodes cannot read the details of a report.
+    mutating func publish(incarnation: UInt64, nodes: Int, names: CategoryNames? = nil) -> [UInt8]? {
         guard !entries.isEmpty || !copies.isEmpty else { return nil }
         var batch = ByteWriter()
         let budget = max(1024, SenderGossip.maximumBytes / nodes)
@@ -52,7 +55,8 @@ package struct SenderGossip: Sendable {
         var written = 0
         for entry in entries where batch.bytes.count < budget / 4 {
             let (scope, counts) = (entry.scope, entry.counts)
-            for text in [scope?.user, scope?.client, scope?.broadcast] { batch.writeString(text ?? "") }
+            let details = [scope?.broadcast ?? ""] + (names.map(entry.details) ?? [])
+            for text in [scope?.user, scope?.client, details.joined(separator: "\0")] { batch.writeString(text ?? "") }
             for number in [entry.time, counts.tried, counts.first, counts.bounced, counts.complained] {
                 batch.writeVariable(UInt64(clamping: number))
             }
@@ -82,17 +86,47 @@ package struct SenderGossip: Sendable {
                 func count() throws(MalformedBytes) -> Int { Int(UInt32(clamping: try batch.readVariable())) }
                 for _ in 0..<(try count()) { news.copies.append((try batch.read(UInt64.self), try count())) }
                 while !batch.isAtEnd {
-                    let scope = try SenderScope(
-                        user: batch.readText(), client: batch.readText(), broadcast: batch.readText())
-                    try news.entries.append(
-                        .init(
-                            scope: scope, time: count(),
-                            counts: .init(tried: count(), first: count(), bounced: count(), complained: count())))
+                    let (user, client) = try (batch.readText(), batch.readText())
+                    let details = try batch.readText().split(bytes: "\0", omittingEmptySubsequences: false)
+                    var entry = try SenderWatch.Entry(
+                        scope: SenderScope(user: user, client: client, broadcast: details.first ?? ""), time: count(),
+                        counts: .init(tried: count(), first: count(), bounced: count(), complained: count()))
+                    news.names += entry.read(details: details.dropFirst())
+                    news.entries.append(entry)
                 }
             }
         } catch {
             return News(hasGap: true)
         }
         return news
+    }
+}
+
+extension SenderWatch.Entry {
+    fileprivate func canMerge(with other: Self) -> Bool {
+        time == other.time && scope == other.scope && categories == other.categories && deadDomain == nil
+            && other.deadDomain == nil
+    }
+
+    /// A report's details follow the broadcast's id in the same text, each after a NUL and a letter that says what it is.
+    fileprivate func details(_ names: CategoryNames) -> [String] {
+        var details = deadDomain.map { ["d\($0)"] } ?? []
+        guard let categories else { return details }
+        details.append("c\(categories.rawValue)")
+        for key in categories.keys {
+            switch names[key] {
+            case .list(let name): details.append("l" + name)
+            case .tag(let name): details.append("t" + name)
+            case nil: break
+            }
+        }
+        return details.filter { !$0.utf8.contains(0) }
+    }
+
+    fileprivate mutating func read(details: ArraySlice<String>) -> [MailCategories.Name] {
+        func values(_ letter: String) -> [String] { details.compactMap { $0.removing(prefix: letter) } }
+        deadDomain = values("d").first.flatMap { UInt64($0) }
+        categories = values("c").first.flatMap { UInt64($0) }.map { MailCategories(rawValue: $0) }
+        return values("l").map { .list($0) } + values("t").map { .tag($0) }
     }
 }

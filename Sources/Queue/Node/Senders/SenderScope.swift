@@ -1,14 +1,24 @@
 internal import Primitives
 internal import SMTP
 
-/// All of a sender's mail, or a part of it. The property names are JSON keys and must not change.
+/// All of a sender's mail, or the part that meets every given condition. The property names are JSON keys and must not change.
 package struct SenderScope: Codable, Hashable, Sendable {
+    package enum Traffic: String, Codable, Sendable { case bulk, repeated }
+
     /// A sender is either an API key or user, or the IP address of a client that did not log in.
     package var user, client: String?
     /// Only the mail to this address, in lower case.
     package var to: String?
     /// Only the mail of the broadcast with this id.
     package var broadcast: String?
+
+    // The remaining conditions need cluster version 4.
+    package var list: String?
+    /// One tag, or several with commas between them.
+    package var tag: String?
+    /// An `AcceptRecord.repeatedContent` in hexadecimal digits.
+    package var content: String?
+    package var traffic: Traffic?
 
     /// Empty texts count as absent. Nil if there is no sender, as for Baton's own reports.
     package init?(user: String, client: String = "", to: String = "", broadcast: String = "") {
@@ -22,37 +32,95 @@ package struct SenderScope: Codable, Hashable, Sendable {
         if !broadcast.isEmpty { self.broadcast = broadcast }
     }
 
-    /// All mail of the same sender.
-    package var sender: SenderScope { part() }
+    private init(senderOf other: SenderScope) {
+        user = other.user
+        client = other.client
+    }
 
-    func part(to: Address? = nil, broadcast: JournalID? = nil) -> SenderScope {
-        var part = self
-        (part.to, part.broadcast) = (to?.description.lowercased(), broadcast?.description)
+    /// All mail of the same sender.
+    package var sender: SenderScope { SenderScope(senderOf: self) }
+
+    func part(to: Address? = nil, broadcast: JournalID? = nil, content: UInt32? = nil, traffic: Traffic? = nil)
+        -> SenderScope
+    {
+        var part = sender
+        part.to = to?.description.lowercased()
+        part.broadcast = broadcast?.description
+        part.content = content.map { String($0, radix: 16) }
+        part.traffic = traffic
         return part
     }
 
-    package func contains(_ other: SenderScope) -> Bool { self == other || self == other.sender }
+    /// Whether it selects mail by its list or tag, or because it is bulk mail.
+    var hasCategories: Bool { list != nil || tag != nil || traffic == .bulk }
+    /// Whether it selects mail as the hold for a loop does.
+    var isLoop: Bool { to != nil || content != nil || traffic == .repeated }
+
+    /// The cluster version from which all nodes understand this scope.
+    package var version: UInt64 { list == nil && tag == nil && content == nil && traffic == nil ? 3 : 4 }
+
+    /// Whether all mail in `other` is in this scope.
+    package func contains(_ other: SenderScope) -> Bool {
+        guard user == other.user, client == other.client, to == nil || to == other.to,
+            broadcast == nil || broadcast == other.broadcast, content == nil || content == other.content,
+            traffic != .repeated || other.traffic == .repeated || other.content != nil
+        else { return false }
+        return categories.isSubset(of: other.categories)
+    }
+
+    /// What mail must have to be in this scope. The mail of a list or a broadcast is always bulk mail.
+    var categories: MailCategories {
+        MailCategories(
+            MailCategories.names(list: list, tags: tag.map { [$0] } ?? []),
+            isBulk: traffic == .bulk || list != nil || broadcast != nil)
+    }
+
+    /// Whether this scope includes one recipient's copy of a message. The caller compares the sender.
+    func selects(_ message: borrowing Message, to address: Address) -> Bool {
+        if let to, to != address.description.lowercased() { return false }
+        if let broadcast, broadcast != message.journal.description { return false }
+        if let content, UInt32(content, radix: 16) != message.repeatedContent { return false }
+        if traffic == .repeated, message.repeatedContent == 0 { return false }
+        guard hasCategories else { return true }
+        return categories.isSubset(of: message.categories)
+    }
 
     /// The names and values of the options that select this mail.
     package var fields: [(name: String, value: String)] {
-        [("user", user), ("client", client), ("to", to), ("broadcast", broadcast)].compactMap { name, value in
-            value.map { (name, $0) }
-        }
+        [
+            ("user", user), ("client", client), ("to", to), ("broadcast", broadcast), ("list", list), ("tag", tag),
+            ("content", content), ("traffic", traffic?.rawValue),
+        ].compactMap { name, value in value.map { (name, $0) } }
     }
 
     package var options: String { fields.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ") }
 
     /// The scope as a phrase to follow the word "mail", such as `of user shop to ann@example.net`.
     package var words: String {
-        (user.map { "of user \($0)" } ?? "from client \(client ?? "")") + (to.map { " to \($0)" } ?? "")
-            + (broadcast.map { " in broadcast \($0)" } ?? "")
+        var words = user.map { "of user \($0)" } ?? "from client \(client ?? "")"
+        if let to { words += " to \(to)" }
+        if let broadcast { words += " in broadcast \(broadcast)" }
+        if let list { words += " on the list \(list)" }
+        if let tag { words += " with the tag \(tag)" }
+        if let content { words += " with the repeated content \(content)" }
+        if let traffic { words += traffic == .bulk ? " sent in bulk" : " with repeated content" }
+        return words
     }
 
-    /// The scope's part of a cluster record key. The recipient is hashed, because the key of a removed rule is kept permanently.
+    /// The scope's part of a cluster record key. What may name a person is hashed, because the key of a removed rule is kept
+    /// permanently.
     package var key: String {
-        fields.map {
-            "\($0)/\($0 == "to" ? String(nameKey($1.utf8), radix: 16) : $1.replacing(bytes: "/", with: "//"))"
+        fields.map { name, value in
+            switch name {
+            case "to": "to/" + String(nameKey(value.utf8), radix: 16)
+            case "list", "tag": "\(name)/" + hexadecimal(SHA256.hash(Array(value.utf8))).prefix(16)
+            default: "\(name)/" + value.replacing(bytes: "/", with: "//")
+            }
         }
         .joined(separator: "/")
     }
+}
+
+extension Message {
+    var sender: SenderScope? { SenderScope(user: userName, client: clientName) }
 }

@@ -1,4 +1,5 @@
 internal import Primitives
+internal import SMTP
 
 /// Detects senders that endanger the upstream accounts (ops/docs/reputation.md).
 ///
@@ -18,10 +19,15 @@ struct SenderWatch: Sendable {
         let scope: SenderScope?
         let time: Int
         var counts = Cohorts.Counts()
+        /// In a report: those of the message; nil if they are unknown.
+        var categories: MailCategories?
+        /// In a bounce because the whole domain does not exist: its `Address.destinationKey`.
+        var deadDomain: UInt64?
     }
 
     static let maximumSenders = 2048
     static let maximumFindings = 100
+    private static let maximumDeadDomains = 1 << 15
     /// The seconds after a delivery during which a bounce or complaint about it is counted.
     private static let memory = 7 * 86400
 
@@ -30,11 +36,18 @@ struct SenderWatch: Sendable {
     private(set) var volumes: [SenderScope: Int] = [:]
     private(set) var findings: [SenderScope: Finding] = [:]
     /// The severe findings on which the node has yet to act.
-    var urgent: [(scope: SenderScope, reason: String)] = []
-    var copies = CopyCounter()
-    var gossip = SenderGossip()
-    var nextReview: Instant
-    private var releases: [SenderScope: WallTime] = [:]
+    private var urgent: [(scope: SenderScope, reason: String)] = []
+    private var copies = CopyCounter()
+    private var gossip = SenderGossip()
+    private var names = CategoryNames()
+    private var holds = SenderHolds()
+    /// Hashes of a sender, a day, and a domain that does not exist.
+    private var deadDomains: Set<UInt64> = []
+    private var nextReview: Instant
+    /// By sender: when each of its holds ended.
+    private var releases: [SenderScope: [SenderScope: WallTime]] = [:]
+    /// Whether cluster version 4 is active, so that a finding can name a list, a tag or a message.
+    private var hasNarrowScopes = false
     /// Mail tried before this time is ignored: its counts may be incomplete, which would inflate bounce and complaint rates.
     private var completeSince: Instant
     private var hour = 0
@@ -43,7 +56,46 @@ struct SenderWatch: Sendable {
 
     init(at now: Instant) { (completeSince, nextReview) = (now, now) }
 
+    mutating func allowNarrowScopes() { hasNarrowScopes = true }
+
+    // MARK: Loops
+
+    /// Begins the sketch of a streamed message, unless its header shows that it is not repeated.
+    mutating func beginSketch(_ piece: [UInt8]) -> ContentSketch? {
+        let sketch = ContentSketch(header: piece)
+        return copies.recurs(sketch.headerKey) ? sketch : nil
+    }
+
+    mutating func findRepetition(in submission: Submission, streamed: ContentSketch?, isExempt: (Address) -> Bool)
+        -> Repetition?
+    {
+        Repetition(submission, streamed: streamed, &copies, isExempt: isExempt)
+    }
+
+    /// - Parameters:
+    ///   - origin: A hash of the sender.
+    ///   - sender: Nil if the sender is exempt. It is costly, and rarely needed.
+    mutating func count(_ repetition: Repetition, origin: UInt64, sender: () -> SenderScope?, nodes: Int, at now: Now) {
+        for (address, copy) in repetition.copies {
+            let key = copy ^ origin
+            if !releases.isEmpty, let scope = sender()?.part(to: address, content: repetition.content) {
+                copies.forget(
+                    key, before: now.seconds - Double(now.wall.milliseconds - release(of: scope).milliseconds) / 1000)
+            }
+            guard let isLoop = copies.add(key, date: repetition.date, nodes: nodes, at: now.seconds) else { continue }
+            gossip.add(copy: key)
+            guard isLoop, let sender = sender() else { continue }
+            let scope =
+                hasNarrowScopes
+                ? sender.part(to: repetition.isForAll ? nil : address, content: repetition.content)
+                : sender.part(to: address)
+            find(scope, "the same message is submitted again and again", isSevere: true, at: now)
+        }
+    }
+
     // MARK: Counting
+
+    mutating func learn(_ categories: [MailCategories.Name]) { for name in categories { names.add(name) } }
 
     /// The fast path of each transaction. Returns false if the key is new; the caller then uses `count(_:key:at:)`.
     mutating func count(tried: Int, first: Int, key: UInt64) -> Bool {
@@ -57,10 +109,21 @@ struct SenderWatch: Sendable {
 
     /// Counts a bounce or complaint, unless the operator has reviewed the sender's mail since the message was accepted.
     mutating func report(_ entry: Entry, accepted: WallTime, at now: Now) {
-        guard let scope = entry.scope, accepted > release(of: scope) else { return }
+        guard let scope = entry.scope,
+            releases[scope.sender]?.contains(where: { $1 >= accepted && ($0.contains(scope) || entry.mayBe(in: $0)) })
+                != true
+        else { return }
         flush(at: now)
+        guard !wasCounted(entry) else { return }
         add(entry, at: now)
         gossip.add(entry)
+    }
+
+    /// Records a bounce for a domain that does not exist, and returns whether one has been counted already.
+    private mutating func wasCounted(_ entry: Entry) -> Bool {
+        guard let domain = entry.deadDomain, let scope = entry.scope else { return false }
+        if deadDomains.count >= SenderWatch.maximumDeadDomains { deadDomains = [] }
+        return !deadDomains.insert(domain ^ nameKey("\(entry.time / 86400) \(scope.key)".utf8)).inserted
     }
 
     /// The scope of a reported message: its broadcast, or else its sender. Without `journal`, the broadcast is found by `sentAt`.
@@ -72,16 +135,13 @@ struct SenderWatch: Sendable {
         return running.max { $0.value.tried < $1.value.tried }?.key ?? sender
     }
 
-    /// - Parameter scope: The sender's mail to the recipient of this copy.
-    mutating func count(copy content: UInt64, date: Int32?, _ scope: SenderScope, nodes: Int, at now: Now) {
-        let key = nameKey("\(content) \(scope.words)".utf8)
-        copies.forget(key, before: now.seconds - Double(now.wall.milliseconds - release(of: scope).milliseconds) / 1000)
-        guard let isLoop = copies.add(key, date: date, nodes: nodes, at: now.seconds) else { return }
-        gossip.add(copy: key)
-        if isLoop { find(scope, "the same message is submitted again and again", isSevere: true, at: now) }
+    /// The next value of this node's gossip record; nil if there is nothing new.
+    mutating func publish(incarnation: UInt64, nodes: Int, at now: Now) -> [UInt8]? {
+        flush(at: now)
+        return gossip.publish(incarnation: incarnation, nodes: nodes, names: hasNarrowScopes ? names : nil)
     }
 
-    mutating func flush(at now: Now) {
+    private mutating func flush(at now: Now) {
         for (_, entry) in recent.sorted(by: { ($0.value.time, $0.key) < ($1.value.time, $1.key) }) {
             add(entry, at: now)
             gossip.add(entry)
@@ -93,7 +153,8 @@ struct SenderWatch: Sendable {
         let news = gossip.read(value, from: node)
         if news.hasGap { (completeSince, cohorts) = (now.instant, [:]) }
         flush(at: now)
-        for entry in news.entries { add(entry, at: now) }
+        learn(news.names)
+        for entry in news.entries where !wasCounted(entry) { add(entry, at: now) }
         for (key, count) in news.copies { copies.addFromPeer(count, of: key, at: now.seconds) }
     }
 
@@ -105,19 +166,57 @@ struct SenderWatch: Sendable {
         }
         if volumes.count >= SenderWatch.maximumSenders { volumes = volumes.largerHalf { $0 } }
         if entry.counts.first > 0 { volumes[scope.sender, default: 0] += entry.counts.first }
-        guard let index = cohorts[scope, default: Cohorts()].add(entry.counts, at: entry.time) else { return }
-        func run(_ count: Int, _ rate: Double, _ measure: (Cohorts.Counts) -> Int) -> String? {
-            guard measure(entry.counts) > 0 else { return nil }
-            return cohorts[scope]?.run(around: index, count: count, rate: rate, of: measure).map { "\($0) of \($1)" }
+        var counts = entry.counts
+        // Reports on a list that is held already must not count against the sender's other mail.
+        if scope.broadcast == nil, holds.scopes(of: scope).contains(where: entry.mayBe) {
+            counts = Cohorts.Counts(tried: counts.tried, first: counts.first)
         }
+        guard let index = cohorts[scope, default: Cohorts()].add(counts, of: entry.categories, at: entry.time) else {
+            return
+        }
+        judge(scope, after: counts, in: index, at: now)
+    }
+
+    /// Judges all of a sender's mail together, as providers do, so that changing tags hide nothing.
+    private mutating func judge(_ scope: SenderScope, after added: Cohorts.Counts, in index: Int, at now: Now) {
+        func check(_ measure: (Cohorts.Counts) -> Int, _ count: Int, _ rate: Double, _ words: String, isSevere: Bool)
+            -> Bool
+        {
+            guard measure(added) > 0,
+                let run = cohorts[scope]?.run(around: index, count: count, rate: rate, of: measure)
+            else {
+                return false
+            }
+            find(
+                culprit(of: run, by: measure, in: scope), "\(run.count) of \(run.tried) recipients \(words)",
+                isSevere: isSevere, at: now)
+            return true
+        }
+        // Each narrow hold halves the count, so all of them together allow less than twice the first.
+        let strikes = min(holds.strikes(of: scope, at: now.wall), SenderHolds.maximumStrikes)
         // SES reviews an account at 5 % bounces, and may pause it at 10 % bounces or 0.5 % complaints.
-        if let share = run(150, 0.08, \.bounced) {
-            find(scope, "\(share) recipients bounced as unknown", isSevere: true, at: now)
-        } else if let share = run(25, 0.004, \.complained) {
-            find(scope, "\(share) recipients reported it as spam", isSevere: true, at: now)
-        } else if let share = run(100, 0.05, \.bounced) {
-            find(scope, "\(share) recipients bounced as unknown", isSevere: false, at: now)
+        if check(\.bounced, 150 >> strikes, 0.08, "bounced as unknown", isSevere: true) { return }
+        if check(\.complained, 25, 0.004, "reported it as spam", isSevere: true) { return }
+        _ = check(\.bounced, 100, 0.05, "bounced as unknown", isSevere: false)
+    }
+
+    /// The part of the scope's mail that caused most of the run's reports.
+    private func culprit(of run: Cohorts.Run, by measure: (Cohorts.Counts) -> Int, in scope: SenderScope) -> SenderScope
+    {
+        guard hasNarrowScopes, scope.broadcast == nil, let majority = cohorts[scope]?.majority(in: run, by: measure)
+        else { return scope }
+        var part = scope
+        var tags: [String] = []
+        for name in majority.keys.compactMap({ names[$0] }) {
+            switch name {
+            case .list(let list): part.list = list
+            case .tag(let tag): tags.append(tag)
+            }
         }
+        guard part.list == nil else { return part }
+        if !tags.isEmpty { part.tag = tags.sorted().joined(separator: ",") }
+        if majority.isBulk { part.traffic = .bulk }
+        return part
     }
 
     /// The range of try times, in Unix seconds, for which mail is counted. A later time can only come from a wrong clock.
@@ -131,21 +230,48 @@ struct SenderWatch: Sendable {
     mutating func find(_ scope: SenderScope, _ reason: String, isSevere: Bool, at now: Now) {
         if isSevere { urgent.append((scope, reason)) }
         // Mail loops get only a tenth of `maximumFindings`, so that they cannot crowd out findings about whole senders.
-        let limit = SenderWatch.maximumFindings / (scope.to == nil ? 1 : 10)
+        let limit = SenderWatch.maximumFindings / (scope.isLoop ? 10 : 1)
         guard findings[scope].map({ isSevere || !$0.isSevere }) ?? (findings.count < limit) else { return }
         findings[scope] = Finding(reason: reason, isSevere: isSevere, until: now.instant + .hours(1))
     }
 
-    /// Forgets the counts of mail whose hold has ended.
-    mutating func forgive(_ scope: SenderScope, at now: Now) {
-        if releases.count >= SenderWatch.maximumSenders { releases = releases.largerHalf(by: \.unixSeconds) }
-        releases[scope] = now.wall
-        findings = findings.filter { !scope.contains($0.key) }
-        for known in cohorts.keys.filter(scope.contains) { cohorts[known] = Cohorts() }
+    /// The next hold that the findings call for.
+    mutating func takeHold(at now: Now) -> (scope: SenderScope, reason: String)? {
+        while let (scope, reason) = urgent.popLast() {
+            guard !holds.contains(scope) else { continue }
+            let wider = holds.widened(scope, at: now.wall)
+            guard wider != scope else { return (scope, reason) }
+            return (hasNarrowScopes ? wider : scope.sender, "\(reason), and narrower holds have not stopped it")
+        }
+        return nil
+    }
+
+    /// Forgets the reports on mail whose hold has begun or ended.
+    mutating func follow(_ current: SenderHolds, at now: Now) {
+        for scope in current.scopes.subtracting(holds.scopes) where scope.hasCategories && !scope.isLoop {
+            cohorts[scope.sender]?.discountReports(on: scope.categories)
+            findings = findings.filter { $0.key.sender != scope.sender || $0.key.isLoop || $0.key.broadcast != nil }
+        }
+        for scope in holds.scopes.subtracting(current.scopes) {
+            if releases.count >= SenderWatch.maximumSenders {
+                releases = releases.largerHalf { $0.values.max()?.unixSeconds ?? 0 }
+            }
+            releases[scope.sender, default: [:]][scope] = now.wall
+            findings = findings.filter { !scope.contains($0.key) }
+            for known in cohorts.keys.filter(scope.contains) { cohorts[known] = Cohorts() }
+        }
+        holds = current
     }
 
     private func release(of scope: SenderScope) -> WallTime {
-        releases.isEmpty ? .epoch : max(releases[scope] ?? .epoch, releases[scope.sender] ?? .epoch)
+        releases[scope.sender]?.lazy.filter { $0.key.contains(scope) }.map(\.value).max() ?? .epoch
+    }
+
+    /// True every ten seconds.
+    mutating func beginReview(at now: Instant) -> Bool {
+        guard now >= nextReview else { return false }
+        nextReview = now + .seconds(10)
+        return true
     }
 
     /// Drops outdated findings and counts. If an hour has just ended, returns each sender's recipient count for that hour.
@@ -156,7 +282,9 @@ struct SenderWatch: Sendable {
         let times = times(at: now)
         for index in cohorts.values.indices { cohorts.values[index].keep(times) }
         cohorts = cohorts.filter { !$0.value.all.isEmpty }
-        releases = releases.filter { times.contains($0.value.unixSeconds) }
+        releases = releases.mapValues { $0.filter { times.contains($0.value.unixSeconds) } }.filter {
+            !$0.value.isEmpty
+        }
         defer { volumes = [:] }
         return volumes
     }
@@ -170,9 +298,9 @@ extension Now {
     fileprivate var seconds: Double { Double(instant.nanoseconds) / 1e9 }
 }
 
-extension Dictionary {
-    fileprivate func largerHalf(by size: (Value) -> Int) -> Self {
-        let median = values.map(size).sorted()[count / 2]
-        return filter { size($0.value) > median }
+extension SenderWatch.Entry {
+    /// Whether the reported message may be of the list, the tags or the bulk mail that this scope of its sender selects.
+    fileprivate func mayBe(in scope: SenderScope) -> Bool {
+        scope.hasCategories && !scope.isLoop && categories.map(scope.categories.isSubset) != false
     }
 }

@@ -135,6 +135,7 @@ extension Node {
         if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
         if let from = walk.from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
         if let user = filter.user, message.userName != user { return false }
+        if let scope = filter.sender, scope.sender != message.sender { return false }
         if let batch = filter.batch, !message.isInBatch(batch) { return false }
         if let client = filter.client, message.clientName != client { return false }
         if let wanted = walk.messageID, !wanted.matches(message.messageIDField) { return false }
@@ -155,7 +156,7 @@ extension Node {
         if state == nil, walk.filter.unfinishedOnly { return false }
         return message.recipients.read(position) { recipient in
             if let to = walk.to, !to.matches(recipient.address.bytes) { return false }
-            if let scope = walk.filter.sender, !message.scopes(to: recipient.address).contains(scope) { return false }
+            if let scope = walk.filter.sender, !scope.selects(message, to: recipient.address) { return false }
             if let provider = walk.filter.provider, !isAt(provider, recipient.address) { return false }
             return walk.filter.upstream.map { $0 == recipient.upstream } ?? true
         }

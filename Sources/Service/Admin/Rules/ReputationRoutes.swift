@@ -13,8 +13,9 @@ internal import SMTP
 extension AdminAPI {
     func holdSender(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
         let (scope, status, caller) = (try request.senderScope().scope, await services.state.status(), caller(request))
-        guard status.versions.mayWrite(3) else {
-            throw ServiceError("this hold needs cluster version 3: \(VersionGate.finalizeCommand)", .conflict)
+        guard status.versions.mayWrite(scope.version) else {
+            throw ServiceError(
+                "this hold needs cluster version \(scope.version): \(VersionGate.finalizeCommand)", .conflict)
         }
         guard status.rules.count < MailRule.maximumCount else {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
@@ -47,6 +48,9 @@ extension AdminAPI {
             let ids = try await campaigns(request).cancelBroadcasts(in: scopes, isDryRun: isDryRun)
             broadcasts = ids.count
             answer.holds += ids.map { "this includes the rest of the broadcast \($0)" }
+            if scopes.contains(where: { $0.to != nil && $0.content == nil }) {
+                answer.holds.append("after a loop, this also cancels unrelated mail to that recipient")
+            }
             for scope in scopes where !isDryRun {
                 let kept = try await QueueService(services, reach: .cluster).cancelKept(of: scope, for: caller(request))
                 if kept.outcomes["done", default: 0] < kept.matched { isComplete = false }
@@ -114,20 +118,40 @@ extension AdminAPI {
 
 extension HTTPRequest {
     fileprivate func senderScope() throws(ServiceError) -> (scope: SenderScope, isDryRun: Bool) {
-        let (user, client, to, broadcast, isDryRun) = try fields { fields throws(RequestError) in
-            try (
-                fields.text("user"), fields.text("client"), fields.text("to"), fields.text("broadcast"),
-                fields.boolean("dryRun")
-            )
+        var texts: [String: String] = [:]
+        let isDryRun = try fields { fields throws(RequestError) in
+            for name in ["user", "client", "to", "broadcast"] { texts[name] = try fields.text(name) }
+            for name in ["list", "tag", "content", "traffic"] { texts[name] = try fields.nonEmptyText(name) }
+            return try fields.boolean("dryRun") == true
         }
+        let (user, client, to) = (texts["user"], texts["client"], texts["to"])
         try RequestLimits.check(user, "user", atMost: RequestLimits.name)
+        for name in ["list", "tag"] { try RequestLimits.check(texts[name], name, atMost: RequestLimits.reason) }
         if let to { _ = try Parse.mailbox(to, "to") }
-        let id = try broadcast.map { text throws(ServiceError) in try Parse.id(text, "broadcast").description }
+        let id = try texts["broadcast"].map { text throws(ServiceError) in try Parse.id(text, "broadcast").description }
         guard user == nil || client == nil, to == nil || id == nil,
-            let scope = SenderScope(user: user ?? "", client: client ?? "", to: to ?? "", broadcast: id ?? "")
+            var scope = SenderScope(user: user ?? "", client: client ?? "", to: to ?? "", broadcast: id ?? "")
         else {
             throw ServiceError("expected either user or client (an IP address), and at most one of to and broadcast")
         }
-        return (scope, isDryRun == true)
+        scope.list = texts["list"]
+        scope.tag = texts["tag"]
+        if let tags = scope.tag?.split(bytes: ","), !(1...MailCategories.capacity).contains(tags.count) {
+            throw ServiceError("tag: expected 1 to \(MailCategories.capacity) tags with commas between them")
+        }
+        if let text = texts["content"] {
+            guard let hash = UInt32(text, radix: 16), hash != 0 else {
+                throw ServiceError(
+                    "content: expected the hash that baton status shows for a loop, got \(text.prefix(100))")
+            }
+            scope.content = String(hash, radix: 16)
+        }
+        if let text = texts["traffic"] {
+            scope.traffic = SenderScope.Traffic(rawValue: text)
+            if scope.traffic == nil {
+                throw ServiceError("traffic: expected bulk or repeated, got \(text.prefix(100))")
+            }
+        }
+        return (scope, isDryRun)
     }
 }

@@ -77,7 +77,9 @@ struct Broadcast: Sendable {
     }
 
     func hold(among held: [SenderScope]) -> SenderScope? {
-        guard let scope = SenderScope(user: definition.list.key, broadcast: id.description) else { return nil }
+        guard var scope = SenderScope(user: definition.list.key, broadcast: id.description) else { return nil }
+        scope.list = definition.list.name
+        scope.tag = (definition.tags + [tag]).joined(separator: ",")
         return held.last { $0.contains(scope) }
     }
 

@@ -47,6 +47,7 @@ package struct FrameRedaction {
         let hasOthers = erased.count < accept.recipients.count
         if isSenderErased == true || !hasOthers {
             (accept.headerFields, accept.fingerprint, accept.author) = ([], nil, 0)
+            accept.repeatedContent = 0
             accept.options.envelopeID = []
         }
         accept.messageIDField = hasOthers ? erasures.redacted(accept.messageIDField, at: time) : []

@@ -177,6 +177,7 @@ package final class FeedbackDesk: Sendable {
             message: result.id, journal: journal, recipient: Int(result.recipient), at: Clock.wall(), isOwn: true,
             user: result.user)
         sent.client = result.client
+        sent.categories = result.categories
         let names = names(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }

@@ -47,6 +47,7 @@ struct MatchedReport: Sendable {
         (lesson.cause, lesson.user, lesson.sentAt) = (record.cause, user, sent?.at)
         lesson.endsListMail = optOut != nil || followsListComplaint
         (lesson.journal, lesson.client) = (sent?.journal, sent?.client ?? "")
+        lesson.categories = sent?.categories
         return lesson
     }
 

@@ -56,15 +56,22 @@ struct SentHistory: Sendable {
         for (id, path) in files() {
             guard !isOver() else { return }
             var writer = ""
-            var messages: [MessageID: (recipients: [[UInt8]], messageID: [UInt8], user: String, client: String)] = [:]
+            var messages:
+                [MessageID: (
+                    recipients: [[UInt8]], messageID: [UInt8], user: String, client: String, categories: MailCategories
+                )] = [:]
             scan(id, path) { frame in
                 switch frame.record {
                 case .open(let record): writer = record.origin.node
                 case .takeover(let record): writer = record.owner.node
                 case .accept(let record):
-                    messages[record.id] = (record.recipients, record.messageIDField, record.user, record.clientAddress)
+                    messages[record.id] = (
+                        record.recipients, record.messageIDField, record.user, record.clientAddress, record.categories
+                    )
                 case .outcome(let record):
-                    if let notice = record.notice { messages[notice.id] = (notice.recipients, [], "", "") }
+                    if let notice = record.notice {
+                        messages[notice.id] = (notice.recipients, [], "", "", MailCategories())
+                    }
                     guard record.time > since, upstreams.contains(record.upstream),
                         let message = messages[record.message]
                     else { return true }
@@ -74,6 +81,7 @@ struct SentHistory: Sendable {
                             message: record.message, journal: id, recipient: Int(result.recipient), at: record.time,
                             isOwn: writer == directory.replica.node, user: message.user)
                         sent.client = message.client
+                        sent.categories = message.categories
                         visit(sent, message.recipients[sent.recipient], record, result, message.messageID)
                     }
                 default: break

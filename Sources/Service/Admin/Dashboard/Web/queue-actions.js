@@ -67,8 +67,6 @@ export async function heldSenderPrompt(verb, sender) {
       ...holds.map(hold => element("p", {}, capitalized(hold))),
       element("ul", {}, ...samples.map(sample => element("li", {}, sample))),
       note(`${QUEUE_VERBS[verb]} The hold ends, so new mail is delivered.`),
-      verb === "cancel" && "to" in sender
-        ? note("This cancels all of the sender's queued mail to this recipient, also mail unrelated to a loop.") : null,
       verb === "cancel" ? note("A broadcast that the hold has stopped is cancelled permanently.") : null,
     ],
     confirm: label,

@@ -1,0 +1,53 @@
+/// A message's list and first tags as hashes, and whether it is bulk mail. It is small enough to keep for every message.
+package struct MailCategories: RawRepresentable, Hashable, Sendable {
+    package enum Name: Hashable, Sendable {
+        case list(String)
+        case tag(String)
+
+        /// FNV-1a, reduced to a number that is not 0. Nodes exchange it, so it must not change.
+        package var key: UInt32 {
+            let (seed, text): (UInt64, String) =
+                switch self {
+                case .list(let name): (1, name)
+                case .tag(let name): (2, name)
+                }
+            let hash = text.utf8.reduce(14_695_981_039_346_656_037 ^ seed << 8) {
+                ($0 ^ UInt64($1)) &* 1_099_511_628_211
+            }
+            return UInt32(hash % MailCategories.keyMask) + 1
+        }
+    }
+
+    package static let capacity = 3
+    private static let keyBits = 21
+    private static let keyMask: UInt64 = 1 << keyBits - 1
+    private static let bulkBit: UInt64 = 1 << 63
+
+    package private(set) var rawValue: UInt64
+
+    package init(rawValue: UInt64 = 0) { self.rawValue = rawValue }
+
+    package init(_ names: [Name], isBulk: Bool) {
+        rawValue = isBulk ? Self.bulkBit : 0
+        for (index, name) in names.prefix(Self.capacity).enumerated() {
+            rawValue |= UInt64(name.key) << (index * Self.keyBits)
+        }
+    }
+
+    /// A comma separates tags, also within one value.
+    package static func names(list: String?, tags: [String]) -> [Name] {
+        let tags = tags.prefix(capacity).flatMap { $0.split(bytes: ",") }.map { Name.tag($0.truncated(toBytes: 100)) }
+        return Array(((list.map { [.list($0.truncated(toBytes: 100))] } ?? []) + tags).prefix(capacity))
+    }
+
+    package var isEmpty: Bool { rawValue == 0 }
+    package var isBulk: Bool { rawValue & Self.bulkBit != 0 }
+
+    package var keys: [UInt32] {
+        (0..<Self.capacity).map { UInt32(rawValue >> ($0 * Self.keyBits) & Self.keyMask) }.filter { $0 != 0 }
+    }
+
+    package func isSubset(of other: MailCategories) -> Bool {
+        isEmpty || (!isBulk || other.isBulk) && keys.allSatisfy(other.keys.contains)
+    }
+}

@@ -1,0 +1,54 @@
+internal import Primitives
+internal import SMTP
+
+/// The rules that hold mail for its sender's reputation.
+struct SenderHolds: Sendable {
+    /// After this many holds for a sender's loops or broadcasts, the next one is widened.
+    private static let maximumNarrowHolds = 10
+    /// The same for the holds on lists, tags and bulk mail within a day. They are few, because a leaked key can change its tags.
+    static let maximumStrikes = 2
+
+    private(set) var scopes: Set<SenderScope> = []
+    private var bySender: [SenderScope: [(scope: SenderScope, rule: MailRule)]] = [:]
+
+    var isEmpty: Bool { scopes.isEmpty }
+
+    mutating func add(_ rule: MailRule, for scope: SenderScope) {
+        scopes.insert(scope)
+        bySender[scope.sender, default: []].append((scope, rule))
+    }
+
+    func scopes(of sender: SenderScope) -> [SenderScope] { bySender[sender]?.map(\.scope) ?? [] }
+
+    func contains(_ scope: SenderScope) -> Bool { scopes(of: scope.sender).contains { $0.contains(scope) } }
+
+    /// The rule that holds this recipient, unless the operator has released it since.
+    func rule(for recipient: Recipient, of message: borrowing Message) -> MailRule? {
+        guard !isEmpty, let sender = message.sender else { return nil }
+        for (scope, rule) in bySender[sender] ?? [] where rule.at > recipient.released {
+            if scope.selects(message, to: recipient.address) { return rule }
+        }
+        return nil
+    }
+
+    /// How many of the sender's lists, tags or its bulk mail Baton has put on hold within the last day.
+    func strikes(of sender: SenderScope, at now: WallTime) -> Int {
+        bySender[sender]?.count { $0.scope.hasCategories && $0.rule.by == Node.ownName && now - $0.rule.at < .days(1) }
+            ?? 0
+    }
+
+    /// The scope to hold after a finding: a wider one, if narrow holds have not stopped the sender.
+    func widened(_ scope: SenderScope, at now: WallTime) -> SenderScope {
+        let (sender, held) = (scope.sender, scopes(of: scope.sender))
+        if scope.content != nil {
+            let contents = Set(held.compactMap(\.content))
+            return contents.count < Self.maximumNarrowHolds ? scope : sender.part(traffic: .repeated)
+        }
+        let isExhausted =
+            scope.hasCategories
+            ? strikes(of: sender, at: now) >= Self.maximumStrikes
+            : held.count { $0.version == 3 } >= Self.maximumNarrowHolds
+        guard isExhausted else { return scope }
+        return scope.categories.isBulk ? sender.part(traffic: .bulk) : sender
+    }
+}

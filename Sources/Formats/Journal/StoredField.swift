@@ -14,6 +14,8 @@ package enum StoredField: String, Sendable {
     case list
     /// Marks bulk mail. The value is the identifier in its `List-Id` field, or empty.
     case bulk
+    /// The sender gets no bounce messages or delay warnings. Unlike `NOTIFY=NEVER`, it leaves upstreams' reports to Baton on.
+    case silent
     /// Records the message's events even without a webhook. The value lists what is tracked: `opens`, `clicks`, both or neither.
     case events
     /// The index of the first envelope recipient that is an archive copy. All later ones are archive copies too.

@@ -194,7 +194,7 @@ extension AdminAPI {
         .get("keys", .read, "baton key list") { await $0.credentials($1).keys() },
         .post(
             "keys", .administer, audit: "key add", needsMajority: true,
-            takes: "\(credentialKeys), smtp, key, ses, accessKeyId"
+            takes: "\(credentialKeys), smtp, bounceMail, key, ses, accessKeyId"
         ) { try await $0.credentials($1).addKey($1.credential()) },
         .post(
             "keys/rotate", .administer, audit: "key rotate", needsMajority: true,

@@ -23,6 +23,8 @@ package struct CredentialTerms: Codable, Hashable, Sendable {
     package var trackOpens, trackClicks: Bool?
     /// Whether a key may log in over SMTP.
     package var smtp: Bool?
+    /// Whether a key's HTTP mail causes bounce messages; nil leaves that to its webhooks. It needs cluster version 4.
+    package var bounceMail: Bool?
     /// Secrets that were rotated out, newest first. Expired ones remain, to identify the clients that still use them.
     package var oldSecrets: [StoredSecret]?
 

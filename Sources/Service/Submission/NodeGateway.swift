@@ -52,6 +52,8 @@ package protocol NodeGateway: AnyObject {
 
     // Events and tracking, which need cluster version 2.
     var recordsEvents: Bool { get }
+    /// Whether a webhook receives the event `bounced` for this user's mail.
+    func postsBounces(of user: String) -> Bool
     /// The keys for tracking links. Nil until the cluster is finalized; empty while the first key is being created or read.
     var trackingKeys: TrackingKeys? { get }
 

@@ -281,6 +281,9 @@ extension Pipeline {
         summary.headerFields += mail.stored.filter { $0.field != .events || node.recordsEvents }.map {
             $0.field.with($0.value)
         }
+        if mail.trace == nil, !mail.isProduced, !(mail.key.terms?.bounceMail ?? !node.postsBounces(of: mail.key.name)) {
+            summary.headerFields.append(StoredField.silent.with(""))
+        }
         var prefix: [UInt8] = []
         trace.appendPrefix(for: summary, hidesClient: settings.hideClient, to: &prefix)
         summary.name(by: trace)

@@ -50,14 +50,15 @@ enum CredentialCommands: String {
             throw CommandFailure("no \(self) is named \(name); see baton \(self) list")
         }
         try arguments.output(found) {
-            let lines = [
+            var lines = [
                 "senders   " + found.senders.joined(separator: ", "),
                 "networks  " + (found.networks?.joined(separator: ", ") ?? "any"),
                 "an hour   " + hourlyLimits(found.messagesPerHour, found.recipientsPerHour),
                 "priority  \(found.priority ?? "default")", "tracking  \(found.tracking ?? "default")",
-                "SMTP      \(self == .user || found.smtp == true ? "on" : "off")", "",
+                "SMTP      \(self == .user || found.smtp == true ? "on" : "off")",
             ]
-            for line in lines + Self.table(found.secrets ?? []) { Output.line(printable(line)) }
+            if let word = found.bounceMail { lines.append("bounces   by mail \(word)") }
+            for line in lines + [""] + Self.table(found.secrets ?? []) { Output.line(printable(line)) }
         }
         return 0
     }
@@ -105,6 +106,7 @@ enum CredentialCommands: String {
         (request.expires, request.keep) = (arguments.text("expires"), arguments.text("keep"))
         (request.ses, request.accessKeyId) = (flag("ses"), arguments.text("access-key-id"))
         (request.smtp, request.providerHeaders) = try (toggle("smtp"), toggle("provider-headers"))
+        request.bounceMail = arguments.text("bounce-mail")
         (request.replace, request.newPassword) = (flag("replace"), flag("new-password"))
         (request.finish, request.hold) = (flag("finish"), flag("hold"))
         if let text = arguments.text("maximum-size") {

@@ -10,6 +10,7 @@ let keyCommands = [
         ["key", "add"], "creates or changes an API key for sending mail over HTTP", arguments: "NAME",
         options: CredentialCommands.settings + sesOptions + [
             OptionSpec("smtp", "on|off", "whether the key also works as an SMTP password"),
+            OptionSpec("bounce-mail", "WHEN", "bounce messages for its HTTP mail: on, off or default"),
             OptionSpec("take-over", nil, "imports the application's existing key from a prompt or a pipe"),
         ] + AdminClient.options,
         examples: [

@@ -13,6 +13,7 @@ extension Node {
     private mutating func cause(
         _ verdict: Verdict, _ recipient: UInt32, _ settlement: Settlement
     ) -> DeliveryReport.Cause? {
+        guard !queue[settlement.message].isSilent else { return nil }
         let wanted = queue[settlement.message].options.recipient(Int(recipient))
         let cause: DeliveryReport.Cause
         switch verdict {

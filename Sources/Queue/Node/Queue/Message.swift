@@ -14,6 +14,7 @@ struct Message: ~Copyable, Sendable {
         static let internationalized = Traits(rawValue: 2)
         static let authenticated = Traits(rawValue: 4)
         static let restored = Traits(rawValue: 8)
+        static let silent = Traits(rawValue: 16)
     }
 
     // The properties are ordered to avoid padding: a queue can have a million messages.
@@ -115,6 +116,10 @@ struct Message: ~Copyable, Sendable {
                 if exception == nil { exception = Exception() }
                 exception?.batches = batches
             }
+            if StoredField.silent.occurs(in: accept.headerFields) {
+                traits.insert(.silent)
+                hasWarned = true
+            }
             if case let categories = accept.categories, !categories.isEmpty { except().categories = categories }
         }
         if isScheduled { scheduleStart(now) }
@@ -128,6 +133,10 @@ struct Message: ~Copyable, Sendable {
     var isEightBit: Bool { traits.contains(.eightBit) }
     var isInternationalized: Bool { traits.contains(.internationalized) }
     var isRestored: Bool { traits.contains(.restored) }
+    /// See `StoredField.silent`.
+    var isSilent: Bool { traits.contains(.silent) }
+    /// Whether Baton has written this bounce or warning itself.
+    var isOwnReport: Bool { reversePath == nil && (concerns != nil || clientAddress == Node.ownName) }
     private var hasUser: Bool { traits.contains(.authenticated) }
 
     /// The offset of the accept frame, for reading the stored header fields that the index omits; nil if the frame has none.

@@ -83,7 +83,7 @@ extension Node {
                 } else {
                     held.append((reason, [position]))
                 }
-            } else if looksForSuppressions, let entry = suppression(of: recipient.address, stored: stored, at: now) {
+            } else if looksForSuppressions, let entry = suppression(of: recipient.address, for: key, stored, at: now) {
                 suppressed.append((UInt32(position), .suppressed(entry.refusal)))
             } else if isUnsubscribed(position, key, stored, now) {
                 suppressed.append((UInt32(position), .suppressed(Unsubscription.refusal)))

@@ -86,9 +86,11 @@ extension Node {
             .filter { shared.suppressions.index.mayContain($0) }
     }
 
-    /// Whether to check suppressions before each try. That includes resends, which may come hours after the check at submission.
+    /// Whether to check suppressions before each try. That includes resends, which may come hours after the check at submission,
+    /// and Baton's own reports, which have had no such check.
     mutating func checksSuppressionsAtTry(_ key: MessageKey) -> Bool {
-        configuration.suppressions.check == .routing || queue[key].wasResent && configuration.suppressions.check != .off
+        configuration.suppressions.check == .routing
+            || (queue[key].wasResent || queue[key].isOwnReport) && configuration.suppressions.check != .off
     }
 
     /// Starts the suppression lookup that a try needs, and returns true if there is one. The try restarts when the result arrives.

@@ -29,6 +29,16 @@ extension Node {
         return suppression(named: "@" + address.domainKey, stored, at: now) ?? entry
     }
 
+    /// The entry that stops a try. Someone who wants no mail still learns of their own bounces, if their address exists.
+    mutating func suppression(of address: Address, for key: MessageKey, _ stored: StoredSuppressions, at now: Now)
+        -> Suppression?
+    {
+        guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
+            return suppression(of: address, stored: stored, at: now)
+        }
+        return suppression(named: address.description, stored, at: now).flatMap { $0.cause == .bounce ? $0 : nil }
+    }
+
     mutating func maySuppress(_ stored: StoredSuppressions) -> Bool {
         !stored.isEmpty || shared.records.has(kind: Suppression.kind)
     }

@@ -16,6 +16,8 @@ package struct CredentialRequest: Codable, Sendable {
     package var key, accessKeyId: String?
     /// Creates a key for Amazon SES clients. Its secret is stored unhashed, because verifying their signatures needs it.
     package var ses: Bool?
+    /// `on`, `off` or `default`.
+    package var bounceMail: String?
     package var smtp: Bool?
 
     // The fields from here to `newPassword` apply only to SMTP users.
@@ -68,8 +70,8 @@ package struct CredentialAnswer: Codable, Sendable {
     package var priority, tracking, expires, by, at: String?
     /// Newest first. Nil from older nodes.
     package var secrets: [Secret]?
-    // This field and `smtp` are set only for API keys.
-    package var accessKeyId: String?
+    // These fields and `smtp` are set only for API keys.
+    package var accessKeyId, bounceMail: String?
     package var smtp: Bool?
     // This field and the next two are set only for SMTP users.
     package var source: CredentialSource?
@@ -88,6 +90,7 @@ package struct CredentialAnswer: Codable, Sendable {
         (messagesPerHour, recipientsPerHour) = (credential.messagesPerHour, credential.recipientsPerHour)
         (networks, expires, smtp) = (terms?.networks, credential.expiry?.rfc3339, terms?.smtp)
         tracking = Self.trackingWords.first { $0.value == (terms?.trackOpens, terms?.trackClicks) }?.key
+        bounceMail = terms?.bounceMail.map { $0 ? "on" : "off" }
         accessKeyId = credential.currentSecret.accessKeyID
         if !credential.at.isEmpty { (by, at) = (credential.by, credential.at) }
         secrets = credential.versions.enumerated().map { index, version in

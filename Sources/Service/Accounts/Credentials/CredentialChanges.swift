@@ -40,6 +40,12 @@ extension Credential {
             (new.trackOpens, new.trackClicks) = tracked
         }
         if let smtp = asked.smtp, self is SendingKey { new.smtp = smtp ? true : nil }
+        if let word = asked.bounceMail, self is SendingKey {
+            guard ["on", "off", "default"].contains(word) else {
+                throw ServiceError("bounceMail: expected on, off or default, got \(word)")
+            }
+            new.bounceMail = word == "default" ? nil : word == "on"
+        }
         terms = new == CredentialTerms() ? nil : new
     }
 
@@ -101,7 +107,8 @@ extension CredentialService {
         var credential = credential
         let (terms, isUser) = (credential.terms, credential is StoredUser)
         if terms != nil || isUser && credential.priority != nil {
-            try await requireFinalizedCluster(for: "rotation and these settings", version: 3)
+            try await requireFinalizedCluster(
+                for: "rotation and these settings", version: terms?.bounceMail == nil ? 3 : 4)
         }
         (credential.by, credential.at) = (caller.name, await services.state.time().rfc3339)
         var warnings = isNew ? await inheritance(of: credential.name) : []

@@ -19,6 +19,7 @@ struct SentHistory: Sendable {
         var options: EnvelopeOptions
         var user = ""
         var hasList = false
+        fileprivate let isSilent: Bool
         fileprivate let indices: [String: Int]
     }
 
@@ -125,12 +126,14 @@ extension SentHistory.Envelope {
         options = record.options
         user = record.user
         hasList = !StoredField.list.values(in: record.headerFields).isEmpty
+        isSilent = StoredField.silent.occurs(in: record.headerFields)
         indices = Dictionary(recipients.enumerated().map { (canonicalAddress($1), $0) }, uniquingKeysWith: min)
     }
 
     /// Whether the sender wants a failure notice for this recipient, or for any recipient if this one is unknown.
     func wantsFailureNotice(for recipient: [UInt8]) -> Bool {
-        (index(of: recipient).map { [$0] } ?? Array(recipients.indices))
+        guard !isSilent else { return false }
+        return (index(of: recipient).map { [$0] } ?? Array(recipients.indices))
             .contains { options.recipient($0).wants(.failure) }
     }
 

@@ -60,6 +60,11 @@ extension NodeHost: NodeGateway {
 
     package var recordsEvents: Bool { eventHost != nil }
 
+    package func postsBounces(of user: String) -> Bool {
+        eventHost?.followWebhooks()
+        return eventHost?.log.webhooks.contains { $0.covers(user: user) && $0.events.contains(.bounced) } == true
+    }
+
     package var trackingKeys: TrackingKeys? {
         guard let store else { return borrow { $0.isNewCluster } ? TrackingKeys() : nil }
         return store.trackingKeys.keys ?? TrackingKeys()

@@ -5,6 +5,10 @@ package import Primitives
 package enum StoredField: String, Sendable {
     /// An application's label, as `name=value`.
     case label
+    /// The exact form of a label (`MailEvents/StoredLabels.swift`).
+    case metadata
+    /// The labels have filled a template, so they are content.
+    case templated
     /// The value of a label that is a tag rather than metadata.
     case tag
     /// The id in the response to the API request, if it differs from the message's id.

@@ -63,6 +63,12 @@ package struct MailCall: Sendable {
         return !valid.isEmpty && valid.allSatisfy(\.isTest)
     }
 
+    /// The warnings of the first message that has any.
+    package var warnings: [String] {
+        for case .success(let mail) in messages where !mail.warnings.isEmpty { return Array(mail.warnings.prefix(5)) }
+        return []
+    }
+
     package var copies: Int {
         messages.reduce(0) { count, message in
             guard case .success(let mail) = message, mail.plan != nil else { return count + 1 }

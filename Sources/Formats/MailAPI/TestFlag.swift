@@ -11,6 +11,12 @@ package enum TestFlag {
         }
     }
 
+    static func resembles(_ name: String) -> Bool {
+        let letters = name.lowercased().filter(\.isLetter)
+        return ["test", "otest", "istest", "testing"].contains(letters)
+            || ["testmod", "sandbox", "dryrun", "dropmessage"].contains(where: letters.contains)
+    }
+
     static func isOff(_ value: String) -> Bool {
         ["no", "false", "0", "off"].contains(value.trimmingBlanks.lowercased())
     }

@@ -44,7 +44,10 @@ package struct EventBatch: Sendable {
         writer.write(facts.id.ulid)
         writer.write(facts.request.ulid)
         writer.write(facts.flags.rawValue)
-        write([facts.user, facts.sender, facts.messageID, facts.list])
+        // One letter for each value of the metadata, if any is JSON. Earlier releases ignore it, and show JSON as a string.
+        let types =
+            facts.metadata.contains(where: \.isJSON) ? [String(facts.metadata.map { $0.isJSON ? "j" : "t" })] : []
+        write([facts.user, facts.sender, facts.messageID, facts.list] + types)
         write(facts.tags)
         for pairs in [facts.metadata, facts.headers] { write(pairs.flatMap { [$0.name, $0.value] }) }
     }
@@ -93,6 +96,9 @@ package struct EventBatch: Sendable {
         (facts.request, facts.sender, facts.messageID, facts.list) = (MessageID(request), texts[1], texts[2], texts[3])
         facts.tags = try readTexts(&reader)
         facts.metadata = pairs(try readTexts(&reader))
+        for (index, type) in zip(facts.metadata.indices, texts.dropFirst(4).first ?? "") {
+            facts.metadata[index].isJSON = type == "j"
+        }
         facts.headers = pairs(try readTexts(&reader))
         return facts
     }

@@ -152,7 +152,7 @@ extension MailEvent {
                 "MessageID": .text(message.request.ulid.uuid), "Recipient": .text(recipient),
                 "MessageStream": .text(
                     message.list.isEmpty ? "outbound" : message.list == "*" ? "broadcast" : message.list),
-                "Tag": .optional(message.tags.first ?? ""), "Metadata": .pairs(message.metadata),
+                "Tag": .optional(message.tags.first ?? ""), "Metadata": .pairs(message.metadata) { .text($0.value) },
             ]))
     }
 
@@ -197,7 +197,7 @@ extension MailEvent {
         case .relayed, .cancelled, .restored, .unsubscribed, .resubscribed: return nil
         case .accepted: name = "sent"
         case .deferred: name = "delivery_delayed"
-        case .delivered, .complained, .opened: name = kind.rawValue
+        case .delivered, .complained: name = kind.rawValue
         case .suppressed where cause == .unsubscribe:
             (name, own) = ("failed", .object(["failed": .object(["reason": .text("unsubscribed")])]))
         case .bounced, .suppressed:
@@ -208,18 +208,18 @@ extension MailEvent {
                 "message": .text("\(words): \(replyLine)"),
             ])
             (name, own) = ("bounced", .object(["bounce": bounce]))
-        case .clicked:
-            let click = JSON.object([
+        case .opened, .clicked:
+            let visit = JSON.object([
                 "link": link, "timestamp": timestamp, "userAgent": .text(userAgent), "ipAddress": .optional(client),
             ])
-            (name, own) = ("clicked", .object(["click": click]))
+            (name, own) = (kind.rawValue, .members([(kind == .opened ? "open" : "click", visit)]))
         }
         let data = JSON.object([
             "email_id": .text(message.request.ulid.uuid), "created_at": .text(message.id.ulid.time.rfc3339),
             "from": .text(message.header("From") ?? message.sender), "to": .texts([recipient]),
             "subject": .text(message.header("Subject") ?? ""),
-            "headers": list(of: message.headers.filter { EchoedHeaders.someNames.contains($0.name.lowercased()) }),
-            "tags": .pairs(namedTags),
+            "headers": list(of: message.headers.filter { !EchoedHeaders.standardNames.contains($0.name.lowercased()) }),
+            "message_id": .optional(message.messageID), "tags": .pairs(namedTags) { .text($0.value) },
         ])
         return .object(["type": .text("email." + name), "created_at": timestamp, "data": data.merging(own)])
     }
@@ -260,7 +260,7 @@ extension MailEvent {
             "messageId": .text(message.request.description), "timestamp": .text(message.id.ulid.time.rfc3339),
             "source": .text(message.sender), "destination": .texts([recipient]), "headers": list(of: message.headers),
             "commonHeaders": commonHeaders,
-            "tags": .pairs(namedTags) { .texts([$0]) },
+            "tags": .pairs(namedTags) { .texts([$0.value]) },
         ])
         let key = type.prefix(1).lowercased() + type.dropFirst()
         return .members([
@@ -271,9 +271,12 @@ extension MailEvent {
 
 extension JSON {
     /// An object of these pairs. If a name is repeated, its last value is used.
-    fileprivate static func pairs(_ pairs: [MessageFacts.Pair], _ value: (String) -> JSON = JSON.text) -> JSON {
+    fileprivate static func pairs(
+        _ pairs: [MessageFacts.Pair],
+        _ value: (MessageFacts.Pair) -> JSON = { $0.isJSON ? .literal($0.value) : .text($0.value) }
+    ) -> JSON {
         var seen: Set<String> = []
         return .members(
-            pairs.reversed().filter { seen.insert($0.name).inserted }.reversed().map { ($0.name, value($0.value)) })
+            pairs.reversed().filter { seen.insert($0.name).inserted }.reversed().map { ($0.name, value($0)) })
     }
 }

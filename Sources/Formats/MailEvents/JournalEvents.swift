@@ -23,26 +23,21 @@ package struct AcceptedMessage: Sendable {
             if words.contains(bytes: "opens") { facts.flags.insert(.tracksOpens) }
             if words.contains(bytes: "clicks") { facts.flags.insert(.tracksClicks) }
         }
-        // Each tag is also stored as a label, which must not be repeated in the metadata.
-        var tags = facts.tags
-        for (name, value) in StoredField.label.values(in: fields).compactMap({ $0.split(atFirst: "=") }) {
-            if name == "tag" || name == "category", let index = tags.firstIndex(of: value) {
-                tags.remove(at: index)
-            } else if name != "batch_id" {
-                facts.metadata.append(.init(name, value))
-            }
-        }
-        facts.headers = AcceptedMessage.headers(in: start, echoed)
+        facts.metadata = MessageFacts.Pair.metadata(in: fields, besides: facts.tags)
+        let headers = AcceptedMessage.headers(in: start, echoed)
+        facts.metadata += headers.flatMap(\.metadataInField)
+        if echoed > .metadata { facts.headers = headers }
         self.facts = facts
         recipients = accept.recipients.prefix(accept.ownRecipientCount).map { String(decoding: $0, as: UTF8.self) }
     }
 
     private static func headers(in start: [UInt8], _ echoed: EchoedHeaders) -> [MessageFacts.Pair] {
-        var room = echoed == .all ? EchoedHeaders.maximumBytes : 0
+        var room = EchoedHeaders.maximumBytes
         return HeaderSection(ofStuffed: start, limit: start.count).fields.compactMap { name, value in
-            guard !EchoedHeaders.someNames.contains(name.lowercased()) else {
+            guard !EchoedHeaders.essentialNames.contains(name.lowercased()) else {
                 return .init(name, DecodedText.decoded(value))
             }
+            guard echoed == .all || !EchoedHeaders.standardNames.contains(name.lowercased()) else { return nil }
             let size = name.utf8.count + value.utf8.count
             // Omit `Received` and `DKIM-Signature`, because Baton adds them itself.
             guard size <= room, !["received", "dkim-signature"].contains(name.lowercased()) else { return nil }

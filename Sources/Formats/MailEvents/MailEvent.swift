@@ -3,22 +3,34 @@ package import Primitives
 /// Which of a message's header fields its events must carry.
 package enum EchoedHeaders: Comparable, Sendable {
     case none
-    /// Only the fields in `someNames`, which consumers of Resend's webhook format read.
+    /// None, but the metadata in them is read.
+    case metadata
+    /// All but the `standardNames`, as in Resend's events.
     case some
     /// All fields up to `maximumBytes`, as in SES's events.
     case all
 
     /// The size limit for the echoed header fields, in bytes. It matches SES's own limit of 10 KB.
     static let maximumBytes = 10_000
-    static let someNames = ["from", "subject", "x-tag", "x-tags", "x-metadata"]
+    /// The fields that consumers rely on, which do not count towards `maximumBytes`.
+    static let essentialNames = ["from", "subject", "x-tag", "x-tags", "x-metadata"]
+    static let standardNames = [
+        "to", "cc", "reply-to", "date", "message-id", "mime-version", "content-type", "content-transfer-encoding",
+    ]
 }
 
 package struct MessageFacts: Hashable, Sendable {
     package struct Pair: Hashable, Sendable {
         package var name: String
         package var value: String
+        /// Whether `value` is encoded JSON instead of a string.
+        package var isJSON: Bool
 
-        package init(_ name: String, _ value: String) { (self.name, self.value) = (name, value) }
+        package init(_ name: String, _ value: String, isJSON: Bool = false) {
+            self.name = name
+            self.value = value
+            self.isJSON = isJSON
+        }
     }
 
     package struct Flags: OptionSet, Hashable, Sendable {

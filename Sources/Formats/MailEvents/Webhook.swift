@@ -7,7 +7,14 @@ package struct Webhook: Codable, Hashable, Sendable {
         case standard, sendgrid, mailgun, postmark, resend, ses
 
         package var hasBatches: Bool { self == .standard || self == .sendgrid }
-        package var echoedHeaders: EchoedHeaders { self == .ses ? .all : self == .resend ? .some : .none }
+        package var echoedHeaders: EchoedHeaders {
+            switch self {
+            case .ses: .all
+            case .resend: .some
+            case .postmark: .metadata
+            case .standard, .sendgrid, .mailgun: .none
+            }
+        }
     }
 
     package static let maximumCount = 100

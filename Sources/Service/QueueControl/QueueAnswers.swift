@@ -226,6 +226,8 @@ package struct TraceAnswer: Codable, Hashable, Sendable {
     package var feedback: Feedback?
     /// The application's labels, as `name=value`; nil if it has none.
     package var labels: [String]?
+    /// True if the labels have filled a template. The role `read` then sees only their names.
+    package var labelsAreContent: Bool?
     /// The message's entry in the queue; nil once the message is finished.
     package var message: MessageAnswer?
     package var events: [Event]

@@ -51,7 +51,8 @@ extension TraceAnswer {
             id: trace.id.description, accepted: trace.accepted.rfc3339, sender: trace.sender,
             recipients: trace.recipients, bytes: trace.size.bytes, messageId: trace.messageIDField,
             delivered: trace.delivered, finished: trace.isFinished, takeovers: trace.takeovers,
-            uncertain: trace.isUncertain, labels: trace.labels.isEmpty ? nil : trace.labels, message: nil,
+            uncertain: trace.isUncertain, labels: trace.labels.isEmpty ? nil : trace.labels,
+            labelsAreContent: trace.areLabelsContent ? true : nil, message: nil,
             events: trace.events.map {
                 TraceAnswer.Event(time: $0.time.rfc3339, node: $0.node, text: $0.what, mark: $0.mark?.rawValue)
             }, knownBy: [], silent: [])
@@ -74,6 +75,7 @@ extension TraceAnswer {
                 all.delivered = max(all.delivered, trace.delivered)
                 all.finished = all.finished || trace.finished
             }
+            all.labelsAreContent = all.labelsAreContent ?? trace.labelsAreContent
             all.takeovers = max(all.takeovers, trace.takeovers)
             all.uncertain = all.uncertain || trace.uncertain
             all.events += trace.events.filter { seen.insert($0).inserted }

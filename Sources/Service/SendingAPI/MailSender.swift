@@ -1,4 +1,5 @@
 internal import Configuration
+internal import Logging
 package import MailAPI
 internal import MailEvents
 internal import MailHistory
@@ -77,6 +78,9 @@ struct MailSender: Sendable {
 
     /// Submits the request's messages. Throws only if the request fails as a whole.
     func send(_ order: Order) async throws(RequestError) -> Outcome {
+        for warning in order.call.warnings {
+            pipeline.log.log("request-warning", .warning, [.init("user", order.key.name), .init("reason", warning)])
+        }
         guard !order.call.isTest else { return try await submit(order, identity: nil) }
         let digest = hexadecimal(SHA256.hash(order.digests.flatMap(\.self)))
         if let key = order.idempotencyKey { return Outcome(results: try await submit(order, key: key, digest: digest)) }
@@ -128,8 +132,12 @@ struct MailSender: Sendable {
             guard entry.digest == digest else { throw MailSender.conflict }
             if let results = StoredAnswer.results(entry.answer) { return try replay(results, to: order) }
         }
-        let results = try await submit(order, identity: order.idempotencyKey).results
-        guard !results.contains(where: { $0.failure?.isTransient == true }) else { return results }
+        let outcome = try await submit(order, identity: order.idempotencyKey)
+        let results = outcome.results
+        // A request that sent nothing leaves its key free for a corrected one.
+        guard !outcome.queued.isEmpty, !results.contains(where: { $0.failure?.isTransient == true }) else {
+            return results
+        }
         let entry = StoredResponse(
             name: name, digest: digest, answer: StoredAnswer.text(results), at: order.time)
         await idempotencyLog.add([entry])

@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import Journal
 internal import MailAPI
+internal import MailEvents
 internal import Node
 internal import Platform
 internal import Primitives
@@ -42,8 +43,10 @@ struct MessageCopy: Sendable {
         let positions = Dictionary(zip(order.envelope?.recipients ?? [], 0...)) { first, _ in first }
         for case (let entry, .success(var request)) in order.call.messages.enumerated() {
             request.guessAttachmentTypes(from: MessageCopy.mediaTypes)
-            let labels: [(field: StoredField, value: String)] =
+            var labels: [(field: StoredField, value: String)] =
                 request.labels.map { (.label, "\($0.name)=\($0.value)") } + request.tags.map { (.tag, $0) }
+            labels += request.metadata.compactMap(\.exactForm).map { (.metadata, $0) }
+            if request.areLabelsContent { labels.append((.templated, "")) }
             let sharesID = order.call.isWhole && request.isCopy
             let isSplit = request.plan != nil && !request.isTest
             let groups = isSplit ? request.recipients.map { [$0] } : [request.recipients]

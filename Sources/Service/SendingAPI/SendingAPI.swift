@@ -82,6 +82,7 @@ struct SendingAPI: HTTPService {
             rejections.add(outcome.results)
             var response = HTTPResponse(api.answer(outcome.results, to: order.call, request))
             response.headers += outcome.skippedRecipients
+            response.headers += order.call.warnings.map { ("X-Baton-Warning", $0.printableASCII) }
             if outcome.results.contains(where: { $0.messageID != nil }) {
                 response.whenLost = {
                     Task(executorPreference: TaskPool.shared) { await sender.responseWasLost(outcome) }

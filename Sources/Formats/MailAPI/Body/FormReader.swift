@@ -50,6 +50,8 @@ struct FormReader {
         }
     }
 
+    var unreadFields: [FormField] { fields.filter { unread.contains($0.name) && !$0.value.isEmpty } }
+
     func end() throws(RequestError) {
         if let name = unread.min() { throw RequestError(.malformed, name, "is not a known field") }
     }

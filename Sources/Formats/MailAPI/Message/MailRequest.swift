@@ -15,8 +15,8 @@ package struct MailRequest: Sendable {
     package static let copiesBatchPrefix = "copies-"
     /// The limit for all header fields together, in bytes.
     static let maximumHeader = 1 << 20
-    private static let maximumLabelBytes = 16 << 10
-    private static let maximumLabels = 200
+    static let maximumLabelBytes = 16 << 10
+    static let maximumLabels = 200
     private static let maximumAttachments = 1000
     private static let tooManyLabels = RequestError(
         .malformed, "labels",
@@ -56,6 +56,14 @@ package struct MailRequest: Sendable {
 
     /// The application's metadata, which is stored with the message and never sent.
     package var labels: [NamedValue] = []
+    /// The name and value of each label whose value is encoded JSON.
+    var jsonLabels: Set<[String]> = []
+    /// SendGrid's `batch_id`, which is a label but no metadata.
+    var batch: String?
+    /// Whether the labels have filled a template.
+    package internal(set) var areLabelsContent = false
+    /// What was ignored, although the message is sent.
+    package internal(set) var warnings: [String] = []
     /// The values of the labels that are tags. Reports group mail by tag.
     package var tags: [String] = []
     package var sendAt: WallTime?
@@ -162,7 +170,7 @@ package struct MailRequest: Sendable {
         try renderTemplate()
         try prepareContent()
         try normalizeHeaders()
-        let labelBytes = labels.reduce(0) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+        fitLabels()
         guard labelBytes <= MailRequest.maximumLabelBytes, labels.count <= MailRequest.maximumLabels else {
             throw MailRequest.tooManyLabels
         }

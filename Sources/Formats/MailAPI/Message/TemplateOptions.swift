@@ -17,6 +17,8 @@ struct TemplateOptions: Sendable {
     var wrapsRequest = false
     /// Whether to generate a plain-text body from the HTML if the template has none.
     var derivesText = false
+    /// Whether some of `data` is also stored as labels, as at Mailgun.
+    var usesLabels = false
 
     /// Sets the template's name or ID, ignoring 0, which clients in typed languages send for no template.
     mutating func setName(_ name: String?, _ field: String) {
@@ -65,6 +67,7 @@ extension MailRequest {
             text = try body(HTMLText(Array(source.utf8)).text + "\n", besides: nil, library, field)
         }
         unsubscribePlaceholders += dialect.unsubscribeNames.values.sorted()
+        areLabelsContent = template.usesLabels
         template = TemplateOptions()
     }
 

@@ -13,7 +13,7 @@ extension MailRequest {
         }
         var facts = MessageFacts(id, user: user)
         (facts.sender, facts.messageID, facts.tags) = (sender?.description ?? "", "<test.\(id)@baton>", tags)
-        facts.metadata = labels.filter { $0.name != "tag" || !tags.contains($0.value) }.map { .init($0, $1) }
+        facts.metadata = metadata.filter { $0.name != "tag" || !tags.contains($0.value) }
         facts.describeTest(
             from: from?.text ?? "", to: shortened(toText), subject: shortened(subject ?? ""), sendAt: sendAt,
             attachments: attachments.filter { !$0.isInline }.prefix(20).map {

@@ -120,7 +120,7 @@ extension MailRequest {
         (to, cc, replyTo) = try (to.map(named), cc.map(named), replyTo.map(named))
         subject = try subject.map(filled)
         for index in headers.indices { headers[index].value = try filled(headers[index].value) }
-        for index in labels.indices { labels[index].value = try filled(labels[index].value) }
+        try fillLabels(filled)
         tags = try tags.map(filled)
         for index in attachments.indices { try attachments[index].setName(try filled(attachments[index].name)) }
         discardedBytes += discarded

@@ -30,6 +30,7 @@ struct MailgunAPI: MailAPI {
         }
         let variables = try form.pairs(prefix: "v:")
         mail.labels += variables
+        if !variables.isEmpty { mail.template.usesLabels = true }
         mail.template.library = request.templates
         mail.template.setName(try form.text("template"), "template")
         mail.template.version = try form.text("t:version")
@@ -43,7 +44,7 @@ struct MailgunAPI: MailAPI {
             try mail.personalize(
                 by: .mailgun(JSONNode(document: variables.value, variables.name), field: variables.name))
         }
-        try form.end()
+        mail.warnings += try ignore(form.unreadFields)
         mail.personalization = try mail.obeyControlHeaders()
         if mail.personalization == nil, mail.raw == nil {
             // The built-in variables are defined only if there is one recipient for them to describe.
@@ -69,6 +70,34 @@ struct MailgunAPI: MailAPI {
                         contentID: isInline ? field.fileName : nil))
             }
         }
+    }
+
+    /// Mailgun ignores unknown fields, so applications in production send some. Returns a warning for the first few.
+    private func ignore(_ fields: [FormField]) throws(RequestError) -> [String] {
+        for field in fields {
+            let value = String(decoding: BodyFile(text: field.value).prefix(1000), as: UTF8.self)
+            let name = String(field.name.prefix(200))
+            if TestFlag.resembles(name), !TestFlag.isOff(value) {
+                throw RequestError(.malformed, field.name, "is not a known field; for a test, use o:testmode")
+            }
+            if resemblesRecipients(name, value) {
+                throw RequestError(
+                    .malformed, field.name,
+                    "is not a known field; recipients belong in to, cc, bcc and recipient-variables")
+            }
+        }
+        return fields.prefix(5).map { "the unknown field \($0.name.prefix(60)) was ignored" }
+    }
+
+    /// Whether ignoring the field would leave someone out, or show the recipients of a batch to each other.
+    private func resemblesRecipients(_ name: String, _ value: String) -> Bool {
+        let words = name.lowercased().split { !$0.isLetter }
+        let letters = words.joined()
+        if letters.contains("reci"), letters.contains("var") { return true }
+        guard value.contains("@"), !letters.contains("reply") else { return false }
+        return words.contains { ["to", "tos", "cc", "ccs", "rcpt"].contains($0) }
+            || ["recip", "bcc"].contains(where: letters.contains)
+            || ["cc", "toaddr", "toemail", "tolist"].contains(where: letters.hasPrefix)
     }
 
     /// Removes Mailgun's placeholders from a `List-Unsubscribe` field that also has the application's own link, as

@@ -52,7 +52,9 @@ enum MailgunOptions {
             guard case .object(let members) = try JSONNode(document: BodyText(Array(value.utf8)), field) else {
                 throw RequestError(.malformed, field, "expected a JSON object")
             }
-            for (name, node) in members { mail.labels.append((name, try node.scalar(field) ?? node.kind)) }
+            let variables = try mail.readMetadata(.object(members), field)
+            mail.labels += variables
+            mail.template.usesLabels = true
             mail.template.addData(.object(members), field)
         case .recipientVariables:
             try mail.personalize(by: .mailgun(try JSONNode(document: BodyText(Array(value.utf8)), field), field: field))

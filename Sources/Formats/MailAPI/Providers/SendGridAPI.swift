@@ -22,8 +22,9 @@ struct SendGridAPI: MailAPI {
         common.headers = try fields.pairs("headers")
         common.sendAt = try fields.integer("send_at").map(DateText.time(unix:))
         common.addTags(try fields.texts("categories"), as: "category")
-        if let id = try fields.text("batch_id") { common.labels.append(("batch_id", id)) }
-        let (arguments, sections) = try (fields.pairs("custom_args").replacing(with: []), fields.pairs("sections"))
+        common.setBatch(try fields.text("batch_id"))
+        let arguments = try common.readMetadata(fields.value("custom_args"), "custom_args").replacing(with: [])
+        let sections = try fields.pairs("sections")
         (common.template.library, common.template.wrapsRequest) = (request.templates, true)
         common.template.setName(try fields.text("template_id"), "template_id")
         if var groups = try fields.object("asm") { try SendGridAPI.readGroup("group_id", of: &groups, into: &common) }
@@ -59,7 +60,8 @@ struct SendGridAPI: MailAPI {
         if let subject = try entry.text("subject") { mail.subject = subject }
         mail.replaceHeaders(try entry.pairs("headers"))
         if let time = try entry.integer("send_at"), time > 0 { mail.sendAt = DateText.time(unix: time) }
-        mail.labels += try arguments.replacing(with: entry.pairs("custom_args"))
+        let own = try mail.readMetadata(entry.value("custom_args"), entry.path("custom_args"))
+        mail.labels += arguments.replacing(with: own)
         mail.template.addData(entry.value("dynamic_template_data"), entry.path("dynamic_template_data"))
         try mail.template.rejectUnusedData(without: "template_id")
         let substitutions = try entry.pairs("substitutions", nullAsEmpty: true)

@@ -17,8 +17,9 @@ struct SendGridHeader: Sendable {
         guard !node.isEmpty else { return }
         var fields = try ObjectReader(node, at: name)
         mail.addTags(try fields.texts("category"), as: "category")
-        mail.labels += try fields.pairs("unique_args")
-        if let id = try fields.text("batch_id") { mail.labels.append(("batch_id", id)) }
+        let arguments = try mail.readMetadata(fields.value("unique_args"), fields.path("unique_args"))
+        mail.labels += arguments
+        mail.setBatch(try fields.text("batch_id"))
         if let time = try fields.integer("send_at") { mail.sendAt = DateText.time(unix: time) }
         try SendGridAPI.readGroup("asm_group_id", of: &fields, into: &mail)
         fields.ignore("ip_pool", "asm_groups_to_display")

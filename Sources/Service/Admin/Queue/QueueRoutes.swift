@@ -33,6 +33,9 @@ extension AdminAPI {
                 "message \(prefix) was not found in the queue or in the history"
                     + PeerAnswers.note(silent: silent), .notFound)
         }
+        if all.labelsAreContent == true, !isPeer, !mayOperate(request) {
+            all.labels = all.labels?.map { ($0.split(atFirst: "=")?.before ?? "") + "=(hidden)" }
+        }
         all.message = message
         all.silent = silent
         return all

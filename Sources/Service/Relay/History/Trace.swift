@@ -27,6 +27,7 @@ package struct Trace: Sendable {
     package var events: [Event]
     /// The application's labels for the message, as `name=value`.
     package var labels: [String] = []
+    package var areLabelsContent = false
 }
 
 struct TraceBuilder {
@@ -207,6 +208,7 @@ struct TraceBuilder {
             size: ByteCount(bytes: accept.size), messageIDField: String(decoding: accept.messageIDField, as: UTF8.self),
             delivered: delivered.count, isFinished: finished.count >= accept.recipients.count, takeovers: takeovers,
             isUncertain: isUncertain, events: events)
+        trace.areLabelsContent = StoredField.templated.occurs(in: accept.headerFields)
         trace.labels = StoredField.label.values(in: accept.headerFields)
         return trace
     }

@@ -66,7 +66,8 @@ package struct UnsubscribeLinks: Sendable {
         func addTarget() { if let range = target.take() { visible += html[range] + [0x20] } }
         func add(_ range: Range<Int>) {
             guard !hidden.isOpen else { return }
-            if target != nil, let text = Link.decoded(html[range], keepingUnknown: true) {
+            if target != nil {
+                let text = CharacterReferences.decoded(html[range])
                 let scalars = String(decoding: text, as: UTF8.self).unicodeScalars.lazy.map(\.properties)
                 if scalars.contains(where: { !$0.isWhitespace && !$0.isDefaultIgnorableCodePoint }) { addTarget() }
             }
@@ -134,39 +135,6 @@ package struct UnsubscribeLinks: Sendable {
         // Also replace a preceding scheme, which HTML editors add to a placeholder that is typed into their link dialog.
         _ = absorb("http://", "") || absorb("https://", "")
         return start..<end
-    }
-}
-
-/// Follows the outermost hidden element while a document is scanned.
-private struct HiddenElement {
-    private var (name, depth) = ("", 0)
-
-    var isOpen: Bool { depth > 0 }
-    /// The end tags that close the hidden element; empty if the document has closed it.
-    var endTags: String { String(repeating: "</\(name)>", count: depth) }
-
-    /// Returns whether the tag is hidden.
-    @discardableResult
-    mutating func update(with tag: HTMLScanner.Tag, in html: [UInt8]) -> Bool {
-        if isOpen {
-            if tag.name == name { depth += 1 } else if tag.name == "/" + name { depth -= 1 }
-            return true
-        }
-        guard tag.isHidden(in: html) else { return false }
-        if !["img", "br", "hr", "input"].contains(tag.name) { (name, depth) = (tag.name, 1) }
-        return true
-    }
-}
-
-extension HTMLScanner.Tag {
-    private static let hidingStyles = ["display:none", "visibility:hidden"].map(BytePattern.init)
-
-    /// Whether the tag's name, `hidden` attribute or inline style hides the element. Style sheets are not considered.
-    fileprivate func isHidden(in html: [UInt8]) -> Bool {
-        if name == "template" || self["hidden"] != nil { return true }
-        guard let range = self["style"] else { return false }
-        let style = html[range].filter { $0 > 0x20 }.map(lowercase)
-        return Self.hidingStyles.contains { $0.firstRange(in: style) != nil }
     }
 }
 

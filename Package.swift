@@ -79,6 +79,8 @@ let system = layer(
     library("CUnbound", apt: "libunbound-dev"),
     library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
     library("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
+    library("CZip", apt: "libzip-dev"),
+    library("CExpat", apt: "libexpat1-dev"),
     library("CIDN2", apt: "libidn2-dev"))
 
 let base = layer(
@@ -88,7 +90,8 @@ let base = layer(
     part("Platform", "Primitives Crashes CLinux"),
     part("EventLoop", "Primitives Crashes CLinux CTLS CCrypto"),
     part("DNS", "Primitives EventLoop CUnbound"),
-    part("HTTP", "Primitives Crashes Platform EventLoop CMicroHTTPD CCurl CZlib"),
+    part("Compression", "CZlib"),
+    part("HTTP", "Primitives Crashes Platform EventLoop CMicroHTTPD CCurl Compression"),
     part("SQLiteDatabase", "Primitives CSQLite"),
     part("Authentication", "Primitives CSASL CCrypto"))
 
@@ -222,7 +225,7 @@ let programs = layer(
     "Program",
     part("PostfixImport", "Primitives SMTP Routing Configuration", settings: unoptimised),
     part("CommandSupport", "Primitives"),
-    part("ListFiles", "Primitives SMTP Contacts CommandSupport"),
+    part("ListFiles", "Primitives SMTP Contacts CommandSupport Compression CZip CExpat"),
     part("LoadGenerator", "Primitives Platform EventLoop CommandSupport CLinux"),
     part("Sendmail", "Primitives SMTP Platform EventLoop CommandSupport CLinux"),
     // Code that loops over bulk data belongs in the targets above.

@@ -2,8 +2,9 @@ internal import ListFiles
 
 /// A file that the reader accepts must be readable to its end, because an import changes things while it reads.
 func fuzzImportedTable(_ bytes: [UInt8]) throws(Broken) {
+    guard let sheets = try? Sheet.all(in: bytes, limit: 4 << 20) else { return }
     for content in ImportFile.Content.allCases {
-        guard let file = try? ImportFile(bytes, of: content) else { continue }
+        guard let file = try? ImportFile(sheets, of: content, ImportOptions()) else { continue }
         let hasConsent = file.mapping.contains { $0.consent != nil }
         var isDecided = true
         do {

@@ -18,6 +18,7 @@ LAYOUTS = {
     "beehiiv": ("status,Free Tier,unsubscribed_at", "active,Yes,", "inactive,Yes,", "active,No,2024-03-13 11:33 UTC"),
     "brevo": ("_SUBSCRIBED,_BLOCKLISTED", "['email_marketing'],['sms_marketing']", ",['email_marketing']"),
     "buttondown": ("subscriber_type,subscription_date", "regular,2024-03-13", "unsubscribed,", "unactivated,"),
+    "civicrm": ("Do Not Email,Do Not Mail", ",1", "1,"),
     "ghost": ("subscribed_to_emails,complimentary_plan,deleted_at", "true,false,", "false,true,"),
     "hubspot": (
         "Lead Status,Marketing contact status,Opted out of email: Marketing Information,Unsubscribed from all email",
@@ -32,6 +33,9 @@ LAYOUTS = {
         "MEMBER_RATING,OPTIN_TIME,OPTIN_IP,UNSUB_TIME,UNSUB_CAMPAIGN_TITLE,UNSUB_REASON",
         "2,,,,,", "1,2020-01-02 03:04:05,192.0.2.1,2026-01-02 03:04:05,Sale,SPAM"),
     "mailerlite": ("status,subscribed_at", "active,2026-01-01 12:00:00", "junk,", "unconfirmed,"),
+    "omnisend": (
+        "Email subscription status,Email opt-in date,Email opt-out date", "subscribed,2025-06-13,2024-03-13",
+        "unsubscribed,2025-06-13,2024-03-13", "subscribed,2024-01-13,2024-03-13"),
     "salesforce": ("DoNotCall,HasOptedOutOfEmail,HasOptedOutOfFax", "true,false,true", "false,true,false"),
     "shopify": ("Accepts Email Marketing,Accepts SMS Marketing,Total Orders,Tax Exempt", "yes,no,0,no", "no,yes,1,no"),
     "substack": ("active_subscription,plan,email_disabled", "false,other,false", "true,paid,TRUE"),
@@ -87,7 +91,7 @@ def doubts():
         ]:
             text = f"email,{heading}\n{ANN},{yes}\n{BOB},{no}\n"
             for words in IMPORTS:
-                fails(service, f"{heading}=text", *words, "-", stdin=text)
+                fails(service, f"{heading}=VALUES", *words, "-", stdin=text)
             equal(load(service, text, "--dry-run", *options)["unsubscribed"], 1, f"{heading} with {options}")
             equal(load(service, text, "--dry-run", "--column", f"{heading}=ignore")["unsubscribed"], 0, heading)
         late = "email,status\n" + "".join(f"c{n}@example.net,unsubscribed\n" for n in range(6000)) + f"{ANN},maybe\n"
@@ -117,7 +121,7 @@ def hidden_opt_outs():
         dated = f"\n{ANN},\n{BOB},2024-01-01\n"
         for heading in ("DNC", "Removed on", "Stop Time", "Withdrawn", "Revoked at", "Date left", "Cancel date",
                         "Archived at", "Ausgetragen am", "Gekündigt am", "Werbeverbot seit", "退会日"):
-            fails(service, f"{heading}=opt-out", *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
+            fails(service, f"{heading}=VALUES", *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
         for heading, warns in ("Tarehe", True), ("Birthday", False):
             done = command(service.node, *IMPORTS[0], "-", stdin=f"Email,{heading}{dated}")
             equal((done.returncode, "=opt-out" in done.stderr), (0, warns), heading)
@@ -131,7 +135,7 @@ def hidden_opt_outs():
             sections = f"Email,Name\n{ANN},Ann\n\nUnsubscribed\nEmail,Name\n{BOB},Bob\n"
             fails(service, 'line 4: "Unsubscribed" suggests', *words, "-", stdin=sections)
         dates = f"Email,Email opt-in date,Email opt-out date\n{ANN},2024-01-02,\n{BOB},,\n"
-        fails(service, "Email opt-in date=opt-in", *IMPORTS[0], "-", stdin=dates)
+        fails(service, "Email opt-in date=VALUES", *IMPORTS[0], "-", stdin=dates)
         export = service.run("unsubscribes", "export")
         for words in IMPORTS[0], IMPORTS[2]:
             fails(service, "this is an export of unsubscribes", *words, "-", stdin=export)

@@ -19,9 +19,9 @@ package struct Contact: Hashable, Sendable {
     package static let maximumAttributes = 100
     /// The limit for all attribute names and values together, in bytes.
     package static let maximumSize = 16 << 10
-    private static let maximumName = 64
+    package static let maximumName = 64
     /// The fixed columns of an export, which cannot be attribute names.
-    private static let reservedNames = ["email", "unsubscribed"]
+    package static let reservedNames = ["email", "unsubscribed"]
 
     package let address: String
     package let added: WallTime

@@ -8,6 +8,8 @@ package struct FilterMatcher {
     private var isSeen: [Bool]
     /// For each attribute, the first value that was compared as a number or a date, but could not be parsed as one.
     private var unreadable: [String?]
+    /// The first value such as `1.200` that would give the other result if its point separated thousands.
+    private var ambiguous: String?
 
     // The state for the contact that is being matched.
     private var bytes: [UInt8] = []
@@ -29,9 +31,17 @@ package struct FilterMatcher {
     package var unknownAttributes: [String] { zip(filter.attributes, isSeen).filter { !$1 }.map(\.0) }
 
     package var warnings: [String] {
-        zip(filter.attributes, unreadable).compactMap { name, example in
-            example.map { "some values of \(name), such as \"\($0)\", are not numbers or ISO dates, and never match" }
+        let unclear = ambiguous.map {
+            [
+                "a value such as \($0) has a decimal point here; for a whole number, import it with --column NAME=decimal-comma"
+            ]
         }
+        return (unclear ?? [])
+            + zip(filter.attributes, unreadable).compactMap { name, example in
+                example.map {
+                    "some values of \(name), such as \"\($0)\", are not numbers or ISO dates, and never match"
+                }
+            }
     }
 
     /// - Parameter encoded: A contact in the format of `Contact.encoded`.
@@ -107,7 +117,14 @@ package struct FilterMatcher {
         case .day(let order, let day):
             guard WallTime(date: text) != nil else { return nil }
             return order.holds(text.starts(with: day) ? 0 : text.lexicographicallyPrecedes(day) ? -1 : 1, 0)
-        case .number(let order, let other): return Double(decimal: text).map { order.holds($0, other) }
+        case .number(let order, let other):
+            guard let number = Double(decimal: text) else { return nil }
+            if ambiguous == nil, text.dropLast(3).last == 0x2e, (1..<1000).contains(abs(number)),
+                order.holds(number, other) != order.holds((number * 1000).rounded(), other)
+            {
+                ambiguous = String(decoding: text, as: UTF8.self)
+            }
+            return order.holds(number, other)
         case .time, .within: return WallTime(date: text).map { holds(test, for: $0) }
         case .contains(let part): return part.occurs(in: text)
         case .startsWith(let part): return text.starts(with: part)

@@ -1,3 +1,4 @@
+internal import CommandSupport
 internal import Primitives
 
 /// Statistics about one column from the first pass over a file, and heuristics that infer its meaning from them.
@@ -9,15 +10,48 @@ struct ColumnSurvey {
     /// The column's first distinct values, up to `sampleSize` of them.
     private(set) var sample: [String] = []
     private(set) var dates = DateSurvey()
-    private var seen: Set<String> = []
+    private(set) var numbers = NumberSurvey()
+    /// The number of cells with each value of the sample.
+    private var counts: [String: Int] = [:]
 
     init(_ heading: String) { self.heading = Heading(heading) }
 
     mutating func add(_ value: String, line: Int) {
         guard !value.isEmpty else { return blank += 1 }
         filled += 1
-        if seen.count < Self.sampleSize, seen.insert(value).inserted { sample.append(value) }
+        if let index = counts.index(forKey: value) {
+            counts.values[index] += 1
+        } else if isSampleComplete {
+            counts[value] = 1
+            sample.append(value)
+        }
+        numbers.add(value)
         if SeparatedTable.isAddress(value) { addresses += 1 } else { dates.add(value, line: line) }
+    }
+
+    var isSampleComplete: Bool { sample.count < Self.sampleSize }
+
+    /// The values to show in a question: first those that suggest an opt-out, then the most frequent.
+    var typicalValues: [String] {
+        let ranks = sample.map {
+            (value: $0, rank: Heading(String($0.prefix(200))).suggestsEnding ? .max : counts[$0] ?? 0)
+        }
+        return ranks.sorted { $0.rank > $1.rank }.prefix(12).map(\.value) + (blank > 0 ? [""] : [])
+    }
+
+    /// Such as `"Yes please" 8 · "No thanks" 4 · empty 1`.
+    var summary: String {
+        let shown = typicalValues.map {
+            (name: $0.isEmpty ? "empty" : "\"\(cut($0, 200))\"", count: counts[$0] ?? blank)
+        }
+        let rest = filled + blank - shown.reduce(0) { $0 + $1.count }
+        return (shown + (rest > 0 ? [("others", rest)] : [])).map { "\($0) \(grouped($1))" }.joined(separator: " · ")
+    }
+
+    /// Whether the values are codes of countries or states, of which NO, SI and ON are no answers.
+    private var hasRegionCodes: Bool {
+        sample.allSatisfy { $0.utf8.count == 2 && $0.utf8.allSatisfy { (0x41...0x5a).contains($0) } }
+            && words.contains { !Words.yes.has($0) && !Words.no.has($0) && $0 != "ok" }
     }
 
     var hasAddresses: Bool { addresses > 0 && addresses * 2 >= filled }
@@ -35,6 +69,9 @@ struct ColumnSurvey {
     private var isUnrelated: Bool {
         // These columns of a Substack export are about payment and digests, not consent.
         if ["activesubscription", "preferdigests"].contains(heading.name) { return true }
+        if heading.words.contains("postal") || heading.name.contains(bytes: "directmail") {
+            return !heading.name.contains(bytes: "email")
+        }
         if Words.otherChannels.hasAny(of: heading.words) {
             return !("mail newsletter" as Words).occurs(in: heading.name)
         }
@@ -45,7 +82,8 @@ struct ColumnSurvey {
 
     /// The column's consent rule, inferred from its heading or from values such as `unsubscribed`; nil if neither gives one.
     var consentRule: ConsentRule? {
-        guard !isUnrelated else { return nil }
+        // An empty opt-in column is one that the system has, but the team never used.
+        guard !isUnrelated, filled > 0 || ConsentRule(heading)?.kind != .optIn else { return nil }
         if let rule = ConsentRule(heading) { return rule }
         let (rule, words) = (ConsentRule(.status), Array(words))
         let isStatus =
@@ -59,13 +97,14 @@ struct ColumnSurvey {
     /// - Parameter known: The kinds of the file's consent columns. If there are any, this column may hold just a time or reason.
     func mayExpressConsent(beside known: [ConsentRule.Kind]) -> Bool {
         let (name, words, isConsentKnown) = (heading.name, Array(words), !known.isEmpty)
-        guard !words.isEmpty, !isUnrelated, !hasAddresses else { return false }
+        guard !words.isEmpty, !isUnrelated, !hasAddresses, !hasRegionCodes else { return false }
+        if FormAnswers(counts, hasBlanks: blank > 0, under: heading).areLikely, name != "state" { return true }
         if heading.suggestsEnding, sample.contains(where: { WrittenDate($0, allowingNumbers: true) != nil }),
             !Words.details.hasAny(of: heading.words)
         {
             return true
         }
-        let isHarmless = Words.harmless.hasAny(of: heading.words) && !Words.mailStems.occurs(in: name)
+        let isHarmless = heading.isHarmless
         let isAboutConsent =
             Words.consentStems.occurs(in: name) || Words.leavingStems.occurs(in: name)
             || Words.doNotContact.hasAny(of: heading.words)
@@ -91,7 +130,10 @@ struct ColumnSurvey {
                 return blank > 0 && !known.contains(.optIn) && !known.contains(.status)
             }
         }
-        if isAboutConsent || Words.unsubscribed.hasAny(of: words) && words.count < 20 { return true }
+        // "Subscription plan" and "Marketing emails opened" hold names and counts, not answers.
+        let isCount = words.count > 3 && words.allSatisfy { Double($0) != nil && $0.utf8.count < 8 }
+        let isMeasure = !heading.suggestsEnding && (isCount || heading.words.last.map(Words.harmless.has) == true)
+        if isAboutConsent && !isMeasure || Words.unsubscribed.hasAny(of: words) && words.count < 20 { return true }
         if Words.subscribed.hasAny(of: words) || Words.leavingStems.occurs(in: words.joined(separator: " ")) {
             return true
         }

@@ -34,8 +34,16 @@ struct ConsentRule {
     private var blank: Consent? = .unstated
     /// The meanings given with `--value`, keyed by the value as `word` normalises it.
     private var meanings: [String: Consent] = [:]
+    private(set) var declared: DeclaredConsent?
+    /// The meaning of a value that is not understood.
+    private var fallback: Consent?
 
     init(_ kind: Kind) { self.kind = kind }
+
+    init(_ declared: DeclaredConsent) {
+        kind = .status
+        self.declared = declared
+    }
 
     /// Nil unless every word of the heading is recognised, because an unknown word could reverse its meaning.
     init?(_ heading: Heading) {
@@ -76,8 +84,15 @@ struct ConsentRule {
         if Words.unsubscribed.hasAny(of: values.map(Self.word)) { active = .subscribed }
     }
 
+    /// Gives unknown values a meaning, once the operator has declared the consent. Under an opt-out heading they never allow mail.
+    mutating func settle(hasEverybodyAgreed: Bool) {
+        fallback = kind == .status || kind == .optIn && hasEverybodyAgreed ? .unstated : .neverSubscribed
+    }
+
     /// Nil if the value is not understood.
-    func consent(_ value: String) -> Consent? {
+    func consent(_ value: String) -> Consent? { declared?.consent(value) ?? meaning(of: value) ?? fallback }
+
+    private func meaning(of value: String) -> Consent? {
         let word = Self.word(value)
         if let meaning = meanings[word] { return meaning }
         if word.isEmpty { return blank }
@@ -140,6 +155,16 @@ struct Heading {
         (self.text, name) = (text, words.joined())
         core = words.filter { !Words.filler.has($0) && !Words.time.has($0) }.joined()
     }
+
+    /// In many CRMs, "Do Not Mail" is about letters.
+    var mayBePostal: Bool { name == "donotmail" }
+
+    var isOptInTime: Bool {
+        Words.time.hasAny(of: words)
+            && ["optin", "optedin", "subscribed", "subscription", "resubscribed"].contains(core)
+    }
+
+    var isHarmless: Bool { Words.harmless.hasAny(of: words) && !Words.mailStems.occurs(in: name) }
 
     var suggestsEnding: Bool {
         Words.leavingStems.occurs(in: name) || Words.endingStems.occurs(in: name) || Words.endings.hasAny(of: words)

@@ -74,6 +74,7 @@ extension Words {
         rating points age children visits opens clicks opened clicked sent activity country cc language locale city
         note notes remarks comment comments
         region gender sex name size gmtoff dstoff kunde stammkunde land stadt ort anrede pays país ville город пол 性別 性别
+        paese kraj země ülke страна 国 国家 국가 nationality herkunft
         """
     /// Stems that suggest that a Boolean column is about consent, even if its heading has a `harmless` word.
     static let mailStems: Words = """

@@ -6,6 +6,7 @@ package struct ContactTable: Sendable {
     package struct Row: Sendable {
         package let line: Int
         package let id: String
+        package let wantsMail: Bool
         /// The position of this contact's JSON in `json`.
         let range: Range<Int>
     }
@@ -18,10 +19,14 @@ package struct ContactTable: Sendable {
 
     /// - Parameter withOrigins: Whether the node accepts the origins of opt-outs.
     package init(_ file: ImportFile, key: String, withOrigins: Bool, subscribers: Subscribers? = nil) throws {
-        let names = try attributeNames(of: file)
+        let names = file.columns.map(\.attribute)
+        attributes = names.compactMap(\.self)
         try file.forEachRow { add($0, names, subscribers, key: key, withOrigin: withOrigins) }
         rows.sort { $0.id < $1.id }
     }
+
+    /// Removes the rows that would bring mail to these contacts. Their opt-outs are still recorded.
+    package mutating func leaveOut(_ ids: Set<String>) { rows.removeAll { $0.wantsMail && ids.contains($0.id) } }
 
     /// Splits the rows into requests. The node limits a request's size and its number of values.
     package func batches(maximumCount: Int) -> [ArraySlice<Row>] {
@@ -46,31 +51,6 @@ package struct ContactTable: Sendable {
         .list(rows.map { .literal(String(decoding: json[$0.range], as: UTF8.self)) })
     }
 
-    /// Returns each column's attribute name; nil for a column that is not imported as an attribute.
-    private mutating func attributeNames(of file: ImportFile) throws -> [String?] {
-        try file.columns.enumerated().map { index, column in
-            guard column.isAttribute else { return nil }
-            let heading = column.survey.heading.text
-            func failure(_ text: String) -> ImportFile.Malformed {
-                let advice = "to leave the column out, add \(ImportOptions.hint(heading, "ignore"))"
-                return .init(line: file.table.header?.line ?? 1, text: text, advice: [advice])
-            }
-            var name = Contact.attributeName(forHeading: heading)
-            if name.isEmpty { name = "column_\(index + 1)" }
-            do throws(ContactError) { try Contact.check(attributeName: name) } catch {
-                throw failure(error.description)
-            }
-            guard !attributes.contains(where: { $0.lowercased() == name.lowercased() }) else {
-                throw failure("two columns are named \(name); rename one")
-            }
-            guard attributes.count < Contact.maximumAttributes else {
-                throw failure("expected at most \(Contact.maximumAttributes) columns besides the address")
-            }
-            attributes.append(name)
-            return name
-        }
-    }
-
     private mutating func add(
         _ row: ImportFile.Row, _ names: [String?], _ subscribers: Subscribers?, key: String, withOrigin: Bool
     ) {
@@ -91,6 +71,9 @@ package struct ContactTable: Sendable {
         }
         let start = json.count
         json += contact.json(withOrigin: withOrigin).bytes
-        rows.append(Row(line: row.line, id: Contact.id(of: row.address, key: key), range: start..<json.count))
+        rows.append(
+            Row(
+                line: row.line, id: Contact.id(of: row.address, key: key),
+                wantsMail: contact.consent < .neverSubscribed, range: start..<json.count))
     }
 }

@@ -1,8 +1,9 @@
+internal import CommandSupport
 internal import Contacts
 internal import Primitives
 
 /// The reader of contacts, unsubscribes and suppressions (`importing.md`). It examines the whole file when it is created, and
-/// throws `Malformed` if the meaning of a column is in doubt.
+/// throws `OpenQuestions` if its meaning is in doubt.
 package struct ImportFile {
     package typealias Malformed = SeparatedTable.Malformed
 
@@ -19,7 +20,7 @@ package struct ImportFile {
         package fileprivate(set) var consent: Consent?
         /// The values of the columns with a fixed meaning. Times are in RFC 3339 format, and an unreadable `at` is omitted.
         package fileprivate(set) var fields: [Field: String] = [:]
-        /// All cells of the row, with dates converted to ISO 8601.
+        /// All cells of the row, with dates converted to ISO 8601, and numbers to the form that segments read.
         var cells: [String]
         /// Whether one of the row's cells is an explicit no, which withdraws an earlier opt-in.
         var isRefusal = false
@@ -42,19 +43,74 @@ package struct ImportFile {
 
     let table: SeparatedTable
     private(set) var columns: [ImportColumn]
-    /// The first line with a text such as "Unsubscribed contacts": a title above the table, the heading of the address column,
+    /// The first text such as "Unsubscribed contacts": the sheet's name, a title above the table, the heading of the address column,
     /// or a section title between the rows.
     private var optOutTitle: SeparatedTable.Row?
+    private var questions: [ImportQuestion] = []
+    package private(set) var rowCount = 0
+    /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
+    private var returned = 0
+    private var conflicts: [Int] = []
 
-    package init(_ bytes: [UInt8], of content: Content, _ options: ImportOptions = ImportOptions()) throws {
-        let wanted = options.addressColumn.map { [SeparatedTable.name($0)] } ?? ImportColumn.addressHeadings
-        if content == .suppressions, let json = try SeparatedTable(json: bytes) {
-            table = json
-        } else {
-            table = try SeparatedTable(bytes, encoding: options.encoding, batch: 5000, hasAddresses: true) {
+    package init(_ sheets: [Sheet], of content: Content, _ options: ImportOptions) throws {
+        let names = sheets.prefix(50).map(\.name).joined(separator: ", ")
+        var chosen = sheets.contains(where: \.hasAddresses) ? sheets.filter(\.hasAddresses) : Array(sheets.prefix(1))
+        if let name = options.sheet {
+            chosen = sheets.filter { $0.name == name }
+            if chosen.isEmpty { chosen = sheets.filter { $0.name.lowercased() == name.lowercased() } }
+            guard !chosen.isEmpty else {
+                throw UnreadableFile(
+                    "--sheet: no sheet is named \(name); the file has \(names.isEmpty ? "none" : names)")
+            }
+        }
+        guard chosen.count <= 1 else {
+            throw OpenQuestions(tables: try chosen.map { try Self.describe($0, of: content, options) })
+        }
+        guard let sheet = chosen.first else { throw UnreadableFile.damagedWorkbook("it has no sheet") }
+        if let defect = sheet.defect { throw UnreadableFile(defect) }
+        try self.init(examining: sheet, of: content, options)
+        guard questions.isEmpty else { throw OpenQuestions(tables: [(nil, "", questions)]) }
+    }
+
+    private static func describe(_ sheet: Sheet, of content: Content, _ options: ImportOptions) throws -> (
+        ImportOption?, String, [ImportQuestion]
+    ) {
+        let choice = ImportOption("sheet", sheet.name)
+        do {
+            let file = try ImportFile(examining: sheet, of: content, options)
+            return (choice, "\(sheet.name), rows: \(grouped(file.rowCount))", file.questions)
+        } catch let error as Malformed {
+            return (choice, "\(sheet.name), line \(error.line): \(error.text)", [])
+        }
+    }
+
+    /// If the encoding is unknown, reads the text as Latin-1, so that the other questions can be asked together with that one.
+    private static func table(in sheet: Sheet, _ options: ImportOptions) throws(Malformed) -> (
+        SeparatedTable, ImportQuestion?
+    ) {
+        if let json = try SeparatedTable(json: sheet.text) { return (json, nil) }
+        let wanted = options.addressColumn.map { [SeparatedTable.name($0)] } ?? ColumnLayout.addressHeadings
+        func read(_ encoding: String?) throws(Malformed) -> SeparatedTable {
+            try SeparatedTable(sheet.text, encoding: encoding, batch: 5000, hasAddresses: true) {
                 $0.contains(where: wanted.contains)
             }
         }
+        do {
+            return (try read(sheet.isConverted ? nil : options.encoding), nil)
+        } catch {
+            guard error.needsEncoding, options.encoding == nil, let table = try? read("ISO-8859-1"), table.header != nil
+            else { throw error }
+            return (
+                table,
+                ImportQuestion(
+                    "line \(error.line): \(error.text), or \(TextEncoding.advice)", .text(.init("encoding", "NAME")))
+            )
+        }
+    }
+
+    private init(examining sheet: Sheet, of content: Content, _ options: ImportOptions) throws {
+        let (table, encodingQuestion) = try Self.table(in: sheet, options)
+        self.table = table
         if table.header == nil, let first = table.rows.first, first.fields.count > 1 || !first.fields[0].contains("@") {
             throw Malformed(
                 line: first.line,
@@ -77,15 +133,25 @@ package struct ImportFile {
             guard row.fields.count < surveys.count, row.fields.contains(where: SeparatedTable.isAddress) else { return }
             for index in row.fields.count..<surveys.count { surveys[index].add("", line: row.line) }
         }
-        columns = try ImportColumn.choose(surveys, of: content, options, line: table.header?.line ?? 1)
+        let line = table.header?.line ?? 1
+        let layout = try ColumnLayout(surveys, of: content, options, line: line, isGarbled: encodingQuestion != nil)
+        columns = layout.columns
         try countConsent()
-        let heading = columns.filter { $0.field == .address }.map(\.survey.heading.text)
-        let titles = table.titles + [.init(line: table.header?.line ?? 1, fields: heading)]
+        questions =
+            [encodingQuestion].compactMap(\.self) + columns.filter(\.isUnclear).map(\.consentQuestion)
+            + layout.questions
+        let address = columns.filter { $0.field == .address }.map(\.survey)
+        rowCount = address.first?.filled ?? 0
+        // A name such as "cleaned.csv" more often means a tidy file than one of opt-outs.
+        let name = Words.leavingStems.occurs(in: Heading(sheet.name).name) ? sheet.name : ""
+        let titles =
+            table.titles + [.init(line: line, fields: address.map(\.heading.text)), .init(line: 1, fields: [name])]
         optOutTitle = titles.first(where: \.suggestsOptOuts) ?? section
-        if content == .contacts, let title = optOutTitle, !states(.unsubscribed) {
+        if content == .contacts, let title = optOutTitle, !states(.unsubscribed), !options.hasEverybodyAgreed {
             throw Malformed(
                 line: title.line, text: "\"\(title.text)\" suggests that the contacts below it do not want mail",
-                advice: ["if so, give them to baton unsubscribes import", "otherwise, change that line"])
+                advice: ["if so, give them to baton unsubscribes import", "otherwise, say so with --all-agreed"]
+                    + (questions.isEmpty ? [] : OpenQuestions(tables: [(nil, "", questions)]).lines(for: content)))
         }
         if content != .contacts, let section, titles.allSatisfy({ !$0.suggestsOptOuts }),
             columns.allSatisfy({ $0.rule == nil })
@@ -98,9 +164,22 @@ package struct ImportFile {
 
     package var mapping: [Mapping] { columns.map(\.mapping) }
     package var warnings: [String] {
-        ([table.rows.isEmpty ? "the file has no rows" : table.warning] + columns.map(\.warning)).compactMap(\.self)
-            + columns.compactMap(\.consentWarning)
+        var warnings = ([table.rows.isEmpty ? "the file has no rows" : table.warning] + columns.map(\.dateWarning))
+            .compactMap(\.self)
+        if returned > 0 {
+            warnings.append(
+                "rows that count as subscribed, because they opted in again after their opt-out: \(grouped(returned))")
+        }
+        if let line = conflicts.first {
+            warnings.append(
+                "rows that count as unsubscribed, although they may have subscribed again: \(grouped(conflicts.count)), first in line \(line)"
+            )
+        }
+        return warnings + columns.flatMap(\.warnings)
     }
+
+    /// Whether nothing in the file says that its people have opted out, so that it may be a file of contacts.
+    package var lacksOptOuts: Bool { optOutTitle == nil && !has(.origin) && columns.allSatisfy { $0.rule == nil } }
 
     package func has(_ field: Field) -> Bool { columns.contains { $0.field == field } }
 
@@ -135,8 +214,25 @@ package struct ImportFile {
         try table.forEachRow { row in
             // A row without an address, such as a total, is skipped later.
             guard isComplete(row), row.fields[address].contains(bytes: "@") else { return }
-            for index in indices { try columns[index].count(row.fields[index], line: row.line) }
+            for index in indices { columns[index].count(row.fields[index], line: row.line) }
+            let signs = indices.compactMap { signsOfReturn(after: $0, in: row.fields) }
+            if signs.contains(1) { conflicts.append(row.line) } else if signs.contains(2) { returned += 1 }
         }
+    }
+
+    /// Exports keep the date of an opt-out when someone subscribes again. Counts the two signs of that: a status that says
+    /// subscribed, and a later opt-in. Nil unless the cell at the index is a dated opt-out.
+    private func signsOfReturn(after index: Int, in cells: [String]) -> Int? {
+        func time(_ index: Int) -> WallTime? {
+            columns[index].date(cells[index]).flatMap { WallTime(date: Array($0.utf8)) }
+        }
+        guard columns[index].rule?.kind == .optOut, let optOut = time(index) else { return nil }
+        let present = columns.indices.prefix(cells.count)
+        let isSubscribed = present.contains {
+            !columns[$0].isOptInTime && columns[$0].consent(cells[$0]) == .subscribed
+        }
+        let isLater = present.contains { columns[$0].isOptInTime && time($0) ?? optOut > optOut }
+        return (isSubscribed ? 1 : 0) + (isLater ? 1 : 0)
     }
 
     /// A row may omit trailing empty cells, unless they belong to a consent column or the address column.
@@ -156,12 +252,13 @@ package struct ImportFile {
         for (index, cell) in zip(columns.indices, source.fields) {
             let date = columns[index].date(cell)
             var time: String? { date.flatMap { WallTime(date: Array($0.utf8)) }?.rfc3339 }
-            if let date { row.cells[index] = date }
+            if let converted = date ?? columns[index].number(cell) { row.cells[index] = converted }
             if let field = columns[index].field, !cell.isEmpty {
                 row.fields[field] =
                     field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
             }
             guard let consent = columns[index].consent(cell) else { continue }
+            if consent == .unsubscribed, signsOfReturn(after: index, in: source.fields) == 2 { continue }
             row.consent = max(row.consent ?? consent, consent)
             if consent == .neverSubscribed, columns[index].rule?.isRefusal(cell) == true { row.isRefusal = true }
             if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }

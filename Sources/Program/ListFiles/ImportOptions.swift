@@ -1,52 +1,90 @@
 package import CommandSupport
 internal import Primitives
 
-/// The command-line options that control how an imported file is read.
+/// One option as the command line has it.
+package struct ImportOption: Sendable, CustomStringConvertible {
+    package let name: String
+    /// Nil for a flag.
+    package let value: String?
+
+    package init(_ name: String, _ value: String? = nil) {
+        self.name = name
+        self.value = value
+    }
+
+    package static func column(_ name: String, _ use: String) -> ImportOption {
+        ImportOption("column", "\(name)=\(use)")
+    }
+
+    package var description: String { "--\(name)" + (value.map { " " + $0.shellQuoted } ?? "") }
+}
+
+extension [ImportOption] {
+    package var line: String { map(\.description).joined(separator: " ") }
+}
+
+/// The options that control how an imported file is read.
 package struct ImportOptions {
     enum Use {
         case ignore, text
         case consent(ConsentRule.Kind)
         case date(WrittenDate.Order)
+        case number(DecimalSign)
     }
 
-    package var addressColumn, encoding: String?
+    private(set) var addressColumn, encoding, sheet: String?
     private(set) var dateOrder: WrittenDate.Order?
     private(set) var uses: [(heading: String, use: Use)] = []
     private(set) var meanings: [String: Consent] = [:]
+    /// The values of `--consent` and `--keep`. Only the file's headings show where to split them.
+    private(set) var consents: [String] = []
+    private(set) var kept: [String] = []
+    private(set) var hasEverybodyAgreed = false
 
-    package init() {}
+    /// Whether the operator has said who wants mail, so that no column is in doubt.
+    var declaresConsent: Bool { hasEverybodyAgreed || !consents.isEmpty }
 
-    /// Parses the values of `--column`, `--value` and `--date-order`.
-    package init(columns: [String], values: [String], dateOrder: String?) throws(CommandFailure) {
-        func parts(_ text: String) -> (String, String) {
-            text.lastIndex(of: "=").map { (String(text[..<$0]), String(text[$0...].dropFirst())) } ?? (text, "")
-        }
-        func failure(_ option: String, _ expected: String, _ text: String) -> CommandFailure {
-            CommandFailure("--\(option): expected \(expected); got \(printable(text))", code: 2)
-        }
-        for text in columns {
-            let (heading, word) = parts(text)
-            let use: Use? =
-                ConsentRule.Kind(rawValue: word).map(Use.consent) ?? WrittenDate.Order(rawValue: word).map(Use.date)
-            guard let use = use ?? ["ignore": .ignore, "text": .text][word] else {
-                let uses = "opt-in, opt-out, opt-out-reason, status, text, ignore, dmy, mdy or ymd"
-                throw failure("column", "HEADING=USE, where USE is \(uses)", text)
-            }
-            uses.append((heading, use))
-        }
-        for text in values {
-            let (value, word) = parts(text)
-            guard let consent = Consent.allCases.first(where: { $0.name == word }) else {
-                throw failure("value", "TEXT=subscribed, TEXT=never-subscribed or TEXT=unsubscribed", text)
-            }
-            meanings[ConsentRule.word(value)] = consent
-        }
-        self.dateOrder = dateOrder.flatMap(WrittenDate.Order.init)
-        if let dateOrder, self.dateOrder == nil { throw failure("date-order", "dmy, mdy or ymd", dateOrder) }
+    package init(_ options: [ImportOption] = []) throws(CommandFailure) {
+        for option in options { try add(option.name, option.value ?? "") }
     }
 
-    /// The `--column` option that assigns `use` to the column, quoted for the shell.
-    package static func hint(_ heading: String, _ use: String) -> String {
-        "--column " + "\(heading.prefix(200))=\(use)".shellQuoted
+    private mutating func add(_ name: String, _ text: String) throws(CommandFailure) {
+        let (subject, word) = text.split(atLast: "=") ?? (text, "")
+        func failure(_ expected: String) -> CommandFailure {
+            CommandFailure("--\(name): expected \(expected); got \(printable(text))", code: 2)
+        }
+        switch name {
+        case "column":
+            let use: Use? =
+                ConsentRule.Kind(rawValue: word).map(Use.consent) ?? WrittenDate.Order(rawValue: word).map(Use.date)
+            guard
+                let use = use ?? DecimalSign(rawValue: word).map(Use.number)
+                    ?? ["ignore": .ignore, "text": .text][word]
+            else {
+                throw failure(
+                    "HEADING=USE, where USE is opt-in, opt-out, opt-out-reason, status, text, ignore, dmy, mdy, ymd, "
+                        + "decimal-point or decimal-comma")
+            }
+            uses.append((subject, use))
+        case "value":
+            guard let consent = Consent.allCases.first(where: { $0.name == word }) else {
+                throw failure("TEXT=subscribed, TEXT=never-subscribed or TEXT=unsubscribed")
+            }
+            meanings[ConsentRule.word(subject)] = consent
+        case "date-order":
+            dateOrder = WrittenDate.Order(rawValue: text)
+            if dateOrder == nil { throw failure("dmy, mdy or ymd") }
+        case "consent":
+            guard text.contains(bytes: "="), word != "VALUES" else {
+                throw failure("a heading and the values of those who want mail, such as 'Newsletter=Yes please|Sure'")
+            }
+            consents.append(text)
+        case "all-agreed": hasEverybodyAgreed = true
+        case "keep": kept.append(text)
+        case "email-column": addressColumn = text
+        case "encoding": encoding = text
+        case "sheet": sheet = text
+        default: throw CommandFailure("unknown option --\(name)", code: 2)
+        }
     }
 }

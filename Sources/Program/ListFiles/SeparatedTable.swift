@@ -17,6 +17,8 @@ package struct SeparatedTable {
         package var text: String
         /// The possible remedies, if there are several.
         package var advice: [String] = []
+
+        var needsEncoding: Bool { advice == [TextEncoding.advice] }
     }
 
     /// The column names in lower case, with only their letters and digits; nil if no row is a header.
@@ -37,7 +39,7 @@ package struct SeparatedTable {
 
     /// The number of leading non-blank rows that are searched for the header.
     private static let searched = 30
-    private static let maximumColumns = 2000
+    static let maximumColumns = 2000
 
     /// - Parameter batch: The number of rows to read at a time.
     /// - Parameter hasAddresses: Whether the rows have mail addresses. If so, a row that precedes them may also be the header.

@@ -140,32 +140,35 @@ struct DateSurvey {
         (ambiguous, hasOnlyDots) = (ambiguous ?? (line, text), hasOnlyDots && date.hasDots)
     }
 
+    struct Unclear: Error {
+        let text: String
+        /// The orders in which all dates can be read.
+        let orders: [WrittenDate.Order]
+    }
+
     /// The order of day, month and year in the column's dates; nil if no date depends on it. Throws if the order is ambiguous.
-    func order(given: WrittenDate.Order?, heading: String) throws(SeparatedTable.Malformed) -> WrittenDate.Order? {
-        func failure(_ cell: Cell, _ text: String) -> SeparatedTable.Malformed {
-            .init(
-                line: cell.line,
-                text: "\(heading): the date \(cell.text) \(text); or leave the column as it is with "
-                    + ImportOptions.hint(heading, "text"))
+    func order(given: WrittenDate.Order?) throws(Unclear) -> WrittenDate.Order? {
+        func failure(_ cell: Cell, _ text: String) -> Unclear {
+            Unclear(
+                text: "the date \(cell.text) in line \(cell.line) \(text)",
+                orders: WrittenDate.Order.allCases.filter { misfits[$0] == nil })
         }
         if let given {
             guard let cell = misfits[given] else { return given }
-            throw failure(cell, "is not in the order \(given); correct it or the option")
+            throw failure(cell, "is not in the order \(given)")
         }
         if let shortYear {
-            throw failure(
-                shortYear, "has a year of two digits; to read it as 1940 to 2039, add --date-order dmy, mdy or ymd")
+            throw failure(shortYear, "has a year of two digits, which --date-order reads as 1940 to 2039")
         }
         switch (misfits[.dmy], misfits[.mdy], ambiguous) {
         case (nil, _?, _): return .dmy
         case (_?, nil, _): return .mdy
         case (_, _, nil): return nil
         case (let one?, let other?, let cell?):
-            throw failure(
-                cell, "is ambiguous, as the column has both \(one.text) and \(other.text); write them as YYYY-MM-DD")
+            throw failure(cell, "is ambiguous, as the column has both \(one.text) and \(other.text)")
         case (nil, nil, let cell?):
             if hasOnlyDots { return .dmy }
-            throw failure(cell, "may begin with the day or the month; add --date-order dmy or --date-order mdy")
+            throw failure(cell, "may begin with the day or the month, which --date-order decides")
         }
     }
 }

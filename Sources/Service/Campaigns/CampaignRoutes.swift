@@ -15,7 +15,7 @@ extension CampaignAPI {
 
     private static var broadcastKeys: String {
         "list, segment, template, templateVersion, from, replyTo[], tags[], trackOpens, trackClicks, sendAt, again, "
-            + "restOf, expectedContacts"
+            + "restOf, excludeUnsubscribed, expectedContacts"
     }
 
     private static var lists: [HTTPRoute<Self>] {
@@ -165,6 +165,7 @@ extension BroadcastRequest {
         (from, replyTo, tags) = try (fields.text("from"), fields.texts("replyTo"), fields.texts("tags"))
         (trackOpens, trackClicks) = try (fields.boolean("trackOpens"), fields.boolean("trackClicks"))
         (sendAt, again) = try (fields.nonEmptyText("sendAt"), fields.boolean("again"))
+        excludeUnsubscribed = try fields.boolean("excludeUnsubscribed")
         restOf = try fields.nonEmptyText("restOf")
         (expectedContacts, by) = try (fields.integer("expectedContacts"), fields.text("by"))
         if isTest { to = try fields.texts("to") } else { dryRun = try fields.boolean("dryRun") }

@@ -4,6 +4,12 @@ import Testing
 
 @testable import ListFiles
 
+extension ImportFile {
+    init(_ bytes: [UInt8], of content: Content, _ options: [ImportOption] = []) throws {
+        try self.init(Sheet.all(in: bytes), of: content, ImportOptions(options))
+    }
+}
+
 /// The rows of a file, as `suppressions import` reads them.
 struct SuppressionList {
     var entries: [SuppressionEntry] = []
@@ -22,7 +28,7 @@ struct ImportFileTests {
     private func read(_ values: [String], heading: String = "ordered", order: String? = nil) throws -> [String] {
         let text = "email;\(heading)\n" + values.map { "ann@example.net;\($0)\n" }.joined()
         var cells: [String] = []
-        try ImportFile(Array(text.utf8), of: .contacts, ImportOptions(columns: [], values: [], dateOrder: order))
+        try ImportFile(Array(text.utf8), of: .contacts, order.map { [ImportOption("date-order", $0)] } ?? [])
             .forEachRow { cells.append($0.cells[1]) }
         return cells
     }
@@ -56,8 +62,8 @@ struct ImportFileTests {
 
     @Test("mixed orders and short years are not guessed")
     func unclearDates() throws {
-        #expect(throws: ImportFile.Malformed.self) { try read(["13/1/2026", "1/13/2026", "1/2/2026"]) }
-        #expect(throws: ImportFile.Malformed.self) { try read(["24/03/19"]) }
+        #expect(throws: OpenQuestions.self) { try read(["13/1/2026", "1/13/2026", "1/2/2026"]) }
+        #expect(throws: OpenQuestions.self) { try read(["24/03/19"]) }
         #expect(try read(["24/03/19", "1/2/55"], order: "dmy") == ["2019-03-24", "1955-02-01"])
     }
 
@@ -68,8 +74,62 @@ struct ImportFileTests {
             ("Order status", ["paid", "cancelled"]), ("Prénom", ["Zoé", "Léa"]), ("SMS consent", ["yes", "no"]),
             ("unsubscribe_url", ["https://example.com/unsubscribe"]), ("State", ["ON", "NE", "NY"]),
             ("Remarks", ["checked"]), ("Source", ["email", "newsletter"]), ("Last name", ["Junk", "Unsworth"]),
+            ("Ship to", ["NO", "SI", "DE"]), ("Kraj", ["Węgry", "Polska", "Polska"]), ("Newsletter", ["", ""]),
+            ("How did you hear of us?", ["A friend", "Radio"]), ("Marketing emails opened", ["0", "3", "12", "7"]),
+            ("Subscription plan", ["Gold", "Silver"]), ("Segment", ["Retail", ""]), ("Notes", ["No parking", ""]),
+            ("Place", ["Da Nang", "On site", "Off site"]), ("Weight", ["1.200", "0.75"]), ("Size?", ["S", "M"]),
         ])
     func ordinary(_ heading: String, _ values: [String]) throws {
         #expect(try read(values, heading: heading) == values)
+    }
+
+    @Test(
+        "answers are a question, and the declared ones get mail",
+        arguments: [
+            ("Updates", "Ja, gerne", "Nein, danke"), ("Stay in touch?", "Sure", "Rather not"),
+            ("Q7", "I agree", "I do not agree"),
+            ("Events", "Sign me up!", ""), ("Events", "Interested", "Not interested"), ("Frequency", "Weekly", "Never"),
+            ("Is it OK to keep your name on our list of people whom we tell about events?", "a|b=c", "no way"),
+        ])
+    func answers(_ heading: String, _ yes: String, _ no: String) throws {
+        #expect(throws: OpenQuestions.self) { try read([yes, no], heading: heading) }
+        var consents: [Consent?] = []
+        let text = "email;\(heading)\na@example.net;\(yes)\nb@example.net;\(no)\n"
+        try ImportFile(Array(text.utf8), of: .contacts, [ImportOption("consent", "\(heading)=\(yes)")]).forEachRow {
+            consents.append($0.consent)
+        }
+        #expect(consents == [.subscribed, .neverSubscribed])
+    }
+
+    @Test("whatever columns a file has, the suggested options leave no question open")
+    func twoRuns() throws {
+        let columns = [
+            ("Owner", "x@example.com", "y@example.com"), ("Joined", "3/4/2026", "5/6/2026"), ("Born", "01/02/80", ""),
+            ("Spent", "1.200", "80"), ("Stay in touch?", "Yes please", "No thanks"), ("Status", "1", "2"),
+            ("Name", "Ann", "Bob"),
+            ("Removed on", "", "3/4/2026"), ("Unsubscribed", "", "by phone"), ("", "x", ""), ("Empty", "", ""),
+            ("A, B", "a", "b"),
+        ]
+        var random = SeededRandom(seed: 1)
+        for round in 0..<scaled(20, full: 500) {
+            let chosen =
+                [("Who", "a@example.net", "b@example.net"), columns[round % 6]]
+                + (0..<5).compactMap { _ in columns.randomElement(using: &random) }
+                + (0..<(round % 10 == 0 ? 110 : 0)).map { ("P\($0)", "a", "b") }
+            let bytes = Array(
+                [chosen.map(\.0), chosen.map(\.1), chosen.map(\.2)].map { $0.joined(separator: ";") }.joined(
+                    separator: "\n"
+                ).utf8)
+            let open = try #require(throws: OpenQuestions.self) { try ImportFile(bytes, of: .contacts) }
+            let options = open.tables[0].questions.map { question in
+                switch question.form {
+                case .consent(let column, let values):
+                    round % 2 == 0 ? ImportOption("all-agreed") : ImportOption("consent", "\(column)=\(values[0])")
+                case .choice(let choices): choices[0]
+                case .text(let option): option
+                }
+            }
+            #expect(try ImportFile(bytes, of: .contacts, options).rowCount == 2, "\(options.line)")
+        }
     }
 }

@@ -46,8 +46,9 @@ struct SeparatedTableTests {
     @Test("what is in no known encoding is refused with its line and a remedy")
     func unknownEncoding() {
         let cyrillic = Array("address,reason\na@b,".utf8) + [0xcf, 0xf0, 0xe8, 0xe2, 0xe5, 0xf2, 0x0a]
-        let error = #expect(throws: ImportFile.Malformed.self) { try SuppressionList(cyrillic) }
-        #expect(error?.line == 2 && error?.text == "the text is neither UTF-8 nor Windows-1252; save the file as UTF-8")
+        let open = #expect(throws: OpenQuestions.self) { try SuppressionList(cyrillic) }
+        let text = open?.tables.first?.questions.first?.text ?? ""
+        #expect(text.hasPrefix("line 2: the text is neither UTF-8 nor Windows-1252; save the file as UTF-8"))
     }
 
     @Test("lists of other services are read as they are")

@@ -31,8 +31,8 @@ let unsubscribeCommands = [
         examples: ["baton unsubscribes remove ann@example.net --user shop --list news"]
     ) { try change("unsubscribes/remove", $0) },
     CommandSpec(
-        ["unsubscribes", "import"], "adds unsubscribes from a CSV file", arguments: "FILE",
-        options: changeOptions + importFileOptions + AdminClient.options,
+        ["unsubscribes", "import"], "adds unsubscribes from a file", arguments: "FILE",
+        options: changeOptions + [noQuestionsOption] + importFileOptions + AdminClient.options,
         examples: ["baton unsubscribes import sendgrid.csv --user shop --list '*'"], run: importTable),
     CommandSpec(
         ["unsubscribes", "export"], "prints the unsubscribes as CSV",
@@ -42,11 +42,16 @@ let unsubscribeCommands = [
 
 // MARK: Reading
 
-/// - Parameter visit: Handles a page, and returns how many more entries to fetch.
 private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
     _ = try arguments.plain(0...0, "options such as --user shop")
-    let client = try AdminClient(arguments)
     let filters = query(arguments, ["user", "list", "match"].map { ($0, $0) }).dropFirst()
+    try forEachUnsubscribePage(AdminClient(arguments), filters: String(filters), first: first, visit)
+}
+
+/// - Parameter visit: Handles a page, and returns how many more entries to fetch.
+func forEachUnsubscribePage(_ client: AdminClient, filters: String, first: Int, _ visit: (UnsubscribesAnswer) -> Int)
+    throws
+{
     var (after, wanted) = ("", first)
     while wanted > 0 {
         let page: UnsubscribesAnswer = try client.get("/api/v1/unsubscribes?limit=\(wanted)\(after)&\(filters)")
@@ -185,6 +190,11 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
         guard let heading = file.column(field, contradicting: value) else { continue }
         ImportFile.warn(
             "--\(field) \(value.shellQuoted) applies to all rows, although the column \(heading) has other values")
+    }
+    if file.lacksOptOuts, arguments.isInteractive, !arguments.has("dry-run") {
+        let question =
+            "the file does not say who opted out; unsubscribe all of its \(counted(file.rowCount, "address", "addresses"))?"
+        guard Output.confirmChange(question) else { return 1 }
     }
     var summary = Summary(dryRun: arguments.has("dry-run"), columns: file.mapping)
     var (rows, leftOut) = ([(line: Int, entry: Entry)](), 0)

@@ -24,7 +24,7 @@ let broadcastCommands = [
             OptionSpec("dry-run", nil, "checks everything and shows the count, without sending"),
             OptionSpec("yes", nil, "does not ask for confirmation"),
             OptionSpec("again", nil, "repeats a recent broadcast with the same audience and template"),
-            waitOption, listKeyOption,
+            excludeUnsubscribedOption, waitOption, listKeyOption,
         ] + AdminClient.options,
         examples: [
             "baton broadcast send --list news --template may --from me@example.com --test me@example.com",
@@ -132,11 +132,17 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("dry-run") || !arguments.has("yes") {
         request.dryRun = true
-        let draft: BroadcastAnswer = try client.post("/api/v1/broadcasts", request)
+        var draft: BroadcastAnswer = try client.post("/api/v1/broadcasts", request)
         BroadcastText.warn(draft.warnings, missing: draft.missing)
         if arguments.has("dry-run") {
             try arguments.output(draft) { Output.line("dry run: \(BroadcastText.plan(draft))") }
             return 0
+        }
+        if let count = draft.unsubscribedElsewhere, count > 0, arguments.isInteractive,
+            Output.confirm("leave out the \(counted(count, "contact")) who left another list?")
+        {
+            request.excludeUnsubscribed = true
+            draft = try client.post("/api/v1/broadcasts", request)
         }
         guard try isConfirmed(BroadcastText.plan(draft) + "?", arguments) else { return 1 }
         (request.dryRun, request.expectedContacts, request.templateVersion) = (
@@ -163,6 +169,7 @@ private func request(_ arguments: Arguments) throws(UsageError) -> BroadcastRequ
         arguments.text("from"), arguments.texts("reply-to"), arguments.texts("tag")
     )
     (request.again, request.restOf, request.by) = (arguments.has("again"), arguments.text("rest-of"), invoker)
+    if arguments.has("exclude-unsubscribed") { request.excludeUnsubscribed = true }
     if let text = arguments.text("at") {
         // RFC 3339 requires seconds, which operators often omit.
         let withSeconds = text.prefix(16) + ":00" + text.dropFirst(16)

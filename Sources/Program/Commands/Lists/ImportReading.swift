@@ -1,9 +1,12 @@
+internal import Glibc
 internal import ListFiles
 internal import Logging
 internal import Primitives
 
 /// The options that the imports of contacts, unsubscribes and suppressions share.
 let importFileOptions = [
+    OptionSpec("sheet", "NAME", "the sheet of a workbook, or the file of an archive"),
+    OptionSpec("consent", "NAME=VALUES", "the consent column, and the values of those who want mail"),
     OptionSpec("email-column", "NAME", "the column with the addresses (default: detected)"),
     OptionSpec("column", "NAME=USE", "how to read a column: opt-in, opt-out, status, text or ignore"),
     OptionSpec("value", "TEXT=STATE", "reads a value as subscribed, never-subscribed or unsubscribed"),
@@ -11,19 +14,32 @@ let importFileOptions = [
     OptionSpec("encoding", "NAME", "the file's encoding, such as windows-1250 (default: detected)"),
 ]
 
+let contactFileOptions = [
+    OptionSpec("all-agreed", nil, "states that everybody without a known opt-out wants mail"),
+    OptionSpec("keep", "NAMES", "the columns to keep as attributes, with commas between them"),
+]
+
+extension Arguments {
+    /// Whether a person is there to answer questions that a script does not need to answer.
+    var isInteractive: Bool {
+        isatty(STDIN_FILENO) == 1 && isatty(STDERR_FILENO) == 1 && !has("yes") && !has("json") && !plain.contains("-")
+    }
+}
+
 extension ImportFile {
     /// Reads the file, and prints how each column is interpreted.
     init(path: String, of content: Content, _ arguments: Arguments) throws {
-        var options = try ImportOptions(
-            columns: arguments.texts("column"), values: arguments.texts("value"),
-            dateOrder: arguments.text("date-order"))
-        (options.addressColumn, options.encoding) = (arguments.text("email-column"), arguments.text("encoding"))
-        let bytes = try FileContent.require(path)
-        do { try self.init(bytes, of: content, options) } catch let error as Malformed {
-            throw CommandFailure(error, in: path)
+        do {
+            self = try Self.read(path, of: content, arguments)
+        } catch let error as Malformed {
+            throw CommandFailure(in: path, "line \(error.line): \(error.text)", error.advice)
+        } catch let error as UnreadableFile {
+            throw CommandFailure(in: path, error.text)
+        } catch let open as OpenQuestions {
+            throw CommandFailure(in: path, "questions are open", open.lines(for: content))
         }
         var table = TextTable([("COLUMN", .left), ("VALUES", .right), ("READ AS", .left)])
-        for column in mapping {
+        for column in mapping where column.values > 0 || column.use != "ignored" {
             let counts = Consent.allCases.compactMap { state in
                 column.consent?[state.name].map { "\(grouped($0)) \(state.name)" }
             }
@@ -35,6 +51,25 @@ extension ImportFile {
         for text in warnings { Self.warn(text) }
     }
 
+    private static func read(_ path: String, of content: Content, _ arguments: Arguments) throws -> ImportFile {
+        let given = (importFileOptions + contactFileOptions).flatMap { option in
+            arguments.texts(option.name).map { ImportOption(option.name, $0) }
+        }
+        var options = try ImportOptions(given)
+        let sheets = try Sheet.all(in: FileContent.require(path))
+        var answers: [ImportOption] = []
+        while true {
+            do {
+                let file = try ImportFile(sheets, of: content, options)
+                if !answers.isEmpty { Output.error(printable("next time, add \(answers.line)"), level: .info) }
+                return file
+            } catch let open as OpenQuestions where arguments.isInteractive {
+                answers += try ImportInterview.ask(open)
+                options = try ImportOptions(given + answers)
+            }
+        }
+    }
+
     static func warn(_ text: String) { Output.error("warning: \(printable(text))", level: .warning) }
 
     static func warn(ofSubscribers count: Int) {
@@ -44,8 +79,8 @@ extension ImportFile {
 }
 
 extension CommandFailure {
-    init(_ error: ImportFile.Malformed, in path: String) {
-        let lines = ["\(path): line \(error.line): \(error.text). Nothing was imported"] + error.advice
+    fileprivate init(in path: String, _ text: String, _ details: [String] = []) {
+        let lines = ["\(path): \(text). Nothing was imported"] + details
         self.init(lines.map(printable).joined(separator: "\n  "))
     }
 }

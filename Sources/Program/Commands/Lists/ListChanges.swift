@@ -1,4 +1,6 @@
 internal import Campaigns
+internal import Contacts
+internal import Events
 internal import Glibc
 internal import ListFiles
 internal import Platform
@@ -17,6 +19,7 @@ private struct ListChange: Encodable {
     var added = 0, updated = 0, removed = 0, unchanged = 0, unsubscribed = 0
     var neverSubscribed = 0, optedIn = 0, stillUnsubscribed = 0
     var refused: [Refused] = []
+    var unsubscribedElsewhere, leftOut: Int?
     var columns: [ImportFile.Mapping]?
 
     init(_ arguments: Arguments) { (dryRun, key) = (arguments.has("dry-run"), arguments.text("key")) }
@@ -64,7 +67,8 @@ private struct ListChange: Encodable {
         for entry in sorted.refused { Output.error((withLines ? "line \(entry.line): " : "") + printable(entry.text)) }
         let others = [
             (unsubscribed - neverSubscribed, "unsubscribed"), (neverSubscribed, "never subscribed"),
-            (optedIn, "opted in"), (stillUnsubscribed, "still unsubscribed"), (refused.count, "skipped"),
+            (optedIn, "opted in"), (stillUnsubscribed, "still unsubscribed"), (leftOut ?? 0, "left out"),
+            (refused.count, "skipped"),
         ]
         let parts = counts + others.filter { $0.0 > 0 }
         let text =
@@ -80,25 +84,36 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
     var change = ListChange(arguments)
     let (key, exists, hasOrigins) = try change.probe(path, client)
-    let table: ContactTable
-    do {
-        let file = try ImportFile(path: words[1], of: .contacts, arguments)
-        var subscribers = Subscribers(readLike: file)
-        if exists, file.states(.neverSubscribed) {
-            try forEachContact(of: words[0], key: key, client) {
-                if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
-            }
+    let file = try ImportFile(path: words[1], of: .contacts, arguments)
+    var subscribers = Subscribers(readLike: file)
+    if exists, file.states(.neverSubscribed) {
+        try forEachContact(of: words[0], key: key, client) {
+            if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
         }
-        table = try ContactTable(file, key: key, withOrigins: hasOrigins, subscribers: subscribers)
-        change.columns = file.mapping
-    } catch let error as ImportFile.Malformed {
-        throw CommandFailure(error, in: words[1])
     }
+    var table = try ContactTable(file, key: key, withOrigins: hasOrigins, subscribers: subscribers)
+    change.columns = file.mapping
     guard !table.rows.isEmpty || !table.refused.isEmpty else { throw CommandFailure("\(words[1]) has no contacts") }
     guard table.rows.count <= ContactsChange.maximumInList else {
         throw CommandFailure(
             "\(words[1]) has more than \(grouped(ContactsChange.maximumInList)) contacts; split it into several lists")
     }
+    let mayAsk = arguments.isInteractive && !change.dryRun
+    if mayAsk, !table.rows.isEmpty, !table.rows.contains(where: \.wantsMail) {
+        guard
+            Output.confirmChange(
+                "nobody in this file would get mail; record that for \(counted(table.rows.count, "contact"))?")
+        else { return 1 }
+    }
+    let others = try unsubscribedElsewhere(among: table, list: words[0], key: key, client)
+    var isExcluding = arguments.has("exclude-unsubscribed")
+    if !isExcluding, !others.isEmpty {
+        ImportFile.warn(ContactsChange.warning(unsubscribedElsewhere: others.count, key: key))
+        isExcluding = mayAsk && Output.confirm("leave them out?")
+    }
+    if isExcluding { table.leaveOut(others) }
+    change.unsubscribedElsewhere = others.count
+    change.leftOut = isExcluding ? others.count : 0
     (change.key, change.refused) = (key, table.refused.map { .init(line: $0.line, text: $0.text) })
     try await upload(table, to: path, client, &change)
     let status = try change.report(
@@ -107,6 +122,21 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
         Output.line("attributes: " + table.attributes.joined(separator: ", "))
     }
     return status
+}
+
+/// The ids of the contacts who would get this list's mail, although they have left another list of its key.
+private func unsubscribedElsewhere(among table: ContactTable, list: String, key: String, _ client: AdminClient) throws
+    -> Set<String>
+{
+    var (elsewhere, here) = (Set<String>(), Set<String>())
+    try forEachUnsubscribePage(client, filters: "user=\(encoded(key))", first: 10_000) { page in
+        for entry in page.unsubscribes where entry.origin != Consent.neverSubscribed.name {
+            let id = Contact.id(of: entry.address, key: key)
+            if entry.list == list || entry.list == MailingList.all { here.insert(id) } else { elsewhere.insert(id) }
+        }
+        return 10_000
+    }
+    return elsewhere.subtracting(here).intersection(table.rows.lazy.filter(\.wantsMail).map(\.id))
 }
 
 /// Uploads the contacts in batches. Keeps several requests in flight, so that the node parses one while it stores another.

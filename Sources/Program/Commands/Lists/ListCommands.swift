@@ -6,11 +6,15 @@ internal import Primitives
 let listKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
 private let newListOption = OptionSpec("key", "NAME", "the API key that sends the list's mail (default: the only one)")
 private let dryRunOption = OptionSpec("dry-run", nil, "shows the result without changing anything")
+let excludeUnsubscribedOption = OptionSpec(
+    "exclude-unsubscribed", nil, "leaves out those who left another list of the same key")
+let noQuestionsOption = OptionSpec("yes", nil, "asks nothing on a terminal")
 
 let listCommands = [
     CommandSpec(
-        ["list", "import"], "adds contacts from a CSV file to a list", arguments: "NAME FILE",
-        options: [newListOption, dryRunOption] + importFileOptions + AdminClient.options,
+        ["list", "import"], "adds contacts from a file to a list", arguments: "NAME FILE",
+        options: [newListOption, dryRunOption, excludeUnsubscribedOption, noQuestionsOption] + contactFileOptions
+            + importFileOptions + AdminClient.options,
         examples: ["baton list import news contacts.csv --key shop"], run: importContacts),
     CommandSpec(
         ["list", "add"], "adds a contact, or changes its attributes",

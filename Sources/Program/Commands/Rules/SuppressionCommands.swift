@@ -38,7 +38,7 @@ let suppressionCommands = [
             "baton suppressions remove ann@example.net", "baton suppressions remove --cause bounce --older-than 60d",
         ], run: remove),
     CommandSpec(
-        ["suppressions", "import"], "imports CSV with a header row, or one address per line", arguments: "FILE",
+        ["suppressions", "import"], "imports a table, or one address per line", arguments: "FILE",
         options: [
             OptionSpec("reason", "TEXT", "the reason for lines that have none"),
             OptionSpec("until", "90d", "the expiry for lines that have none (default: never)"),
@@ -174,7 +174,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
         guard let value = arguments.text(field.rawValue), let heading = file.column(field, contradicting: value) else {
             continue
         }
-        let hint = ImportOptions.hint(heading, "ignore")
+        let hint = ImportOption.column(heading, "ignore")
         ImportFile.warn("--\(field) applies only where the column \(heading) is empty; for all rows, add \(hint)")
     }
     var (total, leftOut, samples, hasComplaints) = (0, 0, [String](), false)

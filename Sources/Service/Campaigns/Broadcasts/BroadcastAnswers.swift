@@ -11,6 +11,8 @@ package struct BroadcastRequest: Encodable, Sendable {
     package var restOf: String?
     /// Allows the broadcast even if a recent one had the same audience and template.
     package var again: Bool?
+    /// Leaves out the contacts who have left another list of the same key.
+    package var excludeUnsubscribed: Bool?
     /// The audience size that the operator confirmed. The request fails if the size has changed.
     package var expectedContacts: Int?
     /// The recipients of a test.
@@ -54,6 +56,8 @@ package struct BroadcastAnswer: Codable, Sendable {
     // Only in the response to `POST /api/v1/broadcasts`.
     /// How many of `contacts` have unsubscribed so far.
     package var unsubscribed: Int?
+    /// How many of the others have left another list of the same key.
+    package var unsubscribedElsewhere: Int?
     /// The template variables for which some contacts have no value.
     package var missing: [String]?
     /// Likely mistakes in the filter, the content and the schedule. In a report, why its figures may be too low.

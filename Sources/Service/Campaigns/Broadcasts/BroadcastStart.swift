@@ -46,6 +46,7 @@ extension CampaignService {
         let broadcast = Broadcast(id: id, definition: draft.definition, updated: now, now: now)
         var answer = broadcast.answer
         (answer.unsubscribed, answer.missing) = (draft.selection.unsubscribed, draft.missing)
+        answer.unsubscribedElsewhere = draft.selection.unsubscribedElsewhere
         answer.warnings = draft.warnings + overlaps
         guard asked.dryRun != true else {
             answer.id = nil
@@ -172,7 +173,8 @@ extension CampaignService {
             (definition.restOf, rest) = (earlier.id.description, try await self.rest(of: earlier, store))
         }
         let selection = try await Selection(
-            of: list, filter: definition.filter, rest: rest, survey: AudienceSurvey(content), keepingIDs: keepingIDs,
+            of: list, filter: definition.filter, rest: rest, survey: AudienceSurvey(content),
+            otherLists: asked.excludeUnsubscribed == true ? .exclude : .count, keepingIDs: keepingIDs,
             at: now, store.store)
         guard let survey = selection.survey, !selection.sample.isEmpty else {
             let reason = selection.contacts == 0 ? "is empty" : "has no subscribed contact that matches"

@@ -60,6 +60,10 @@ package struct ContactsChange: Codable, Sendable {
     /// The contacts whom the request does not unsubscribe, but who get no mail because of an earlier opt-out.
     package var stillUnsubscribed: Int?
     package var refused: [Refused] = []
+
+    package static func warning(unsubscribedElsewhere count: Int, key: String) -> String {
+        "\(count) of the contacts unsubscribed from another list of \(key); to leave them out, add --exclude-unsubscribed"
+    }
 }
 
 /// `GET /api/v1/lists/NAME/preview`

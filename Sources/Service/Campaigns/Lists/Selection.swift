@@ -12,11 +12,22 @@ struct Selection: Sendable {
     /// Selections run one at a time, so a slow one delays all others.
     private static let timeout = Duration.minutes(2)
 
+    /// What to do about contacts who have left another list of the same key.
+    enum OtherLists { case ignore, count, exclude }
+
+    /// The contact ids of those who have left.
+    private struct Departures {
+        var here: Set<String> = []
+        var elsewhere: Set<String> = []
+    }
+
     /// The size of the list.
     private(set) var contacts = 0
     private(set) var matched = 0
     /// How many of `matched` have unsubscribed.
     private(set) var unsubscribed = 0
+    /// For a broadcast: how many of the others in `matched` have left another list of the same key.
+    private(set) var unsubscribedElsewhere = 0
     /// The concatenated ids of the matching contacts; empty unless `keepingIDs` was set.
     private(set) var ids: [UInt8] = []
     /// A sample of the matching contacts that have not unsubscribed.
@@ -28,17 +39,17 @@ struct Selection: Sendable {
     /// Rejects a filter on an attribute that no contact has, because a misspelt name with `!=` would select everyone.
     init(
         of list: ListID, filter text: String?, rest: RemainingAudience? = nil, survey: AudienceSurvey? = nil,
-        keepingIDs: Bool, at now: WallTime, _ store: Store
+        otherLists: OtherLists = .ignore, keepingIDs: Bool, at now: WallTime, _ store: Store
     )
         async throws(ServiceError)
     {
         let filter = try text.map(Filter.init(segment:))
         do throws(DatabaseError) {
-            let unsubscribed = try await Selection.unsubscribed(from: list, store)
+            let unsubscribed = try await Selection.departures(from: list, otherLists, store)
             self = try await store.snapshot { snapshot throws(DatabaseError) in
                 snapshot.limit(to: Selection.timeout)
                 return try Selection(
-                    list, filter, rest, survey, unsubscribed, keepingIDs: keepingIDs, at: now, snapshot)
+                    list, filter, rest, survey, unsubscribed, otherLists, keepingIDs: keepingIDs, at: now, snapshot)
             }
         } catch {
             guard error.isInterrupted else { throw ServiceError(error) }
@@ -53,7 +64,8 @@ struct Selection: Sendable {
     }
 
     private init(
-        _ list: ListID, _ filter: Filter?, _ rest: RemainingAudience?, _ survey: AudienceSurvey?, _ left: Set<String>,
+        _ list: ListID, _ filter: Filter?, _ rest: RemainingAudience?, _ survey: AudienceSurvey?, _ left: Departures,
+        _ otherLists: OtherLists,
         keepingIDs: Bool, at now: WallTime,
         _ snapshot: StoreSnapshot
     ) throws(DatabaseError) {
@@ -67,9 +79,13 @@ struct Selection: Sendable {
                 contacts += 1
                 guard try matcher?.matches(value, opened: opens[id], clicked: clicks[id]) != false else { return }
                 guard try rest?.contains(id, Contact(encoded: value)) != false else { return }
+                if left.elsewhere.contains(id), !left.here.contains(id) {
+                    guard otherLists != .exclude else { return }
+                    unsubscribedElsewhere += 1
+                }
                 matched += 1
                 if keepingIDs { ids += id.utf8 }
-                if left.contains(id) {
+                if left.here.contains(id) {
                     unsubscribed += 1
                 } else if sample.count < Selection.sampleSize || survey != nil {
                     let contact = try Contact(encoded: value)
@@ -85,18 +101,26 @@ struct Selection: Sendable {
             throw .damaged("a contact's id is damaged")
         }
         (unknownAttributes, warnings) = (matcher?.unknownAttributes ?? [], matcher?.warnings ?? [])
+        if unsubscribedElsewhere > 0 {
+            warnings.append(ContactsChange.warning(unsubscribedElsewhere: unsubscribedElsewhere, key: list.key))
+        }
     }
 
-    /// The contact ids of those who have left the list.
-    private static func unsubscribed(from list: ListID, _ store: Store) async throws(DatabaseError) -> Set<String> {
-        var ids: Set<String> = []
-        for name in [list.name, MailingList.all] {
-            let prefix = Unsubscription(user: list.key, list: name, address: "").listKey
+    private static func departures(from list: ListID, _ otherLists: OtherLists, _ store: Store)
+        async throws(DatabaseError) -> Departures
+    {
+        var ids = Departures()
+        let own = [list.name, MailingList.all].map { Unsubscription(user: list.key, list: $0, address: "").listKey }
+        for prefix in otherLists == .ignore ? own : [list.key + "\t"] {
             var next: String? = prefix
             while let after = next, after.hasPrefix(bytes: prefix) {
                 let page = try await Unsubscriptions(store: store).scan(after: after, containing: "", limit: 2000)
-                for (subject, _) in page.entries where subject.listKey == prefix {
-                    ids.formUnion(list.ids(of: subject.address))
+                for (subject, optOut) in page.entries where subject.listKey.hasPrefix(bytes: prefix) {
+                    if own.contains(subject.listKey) {
+                        ids.here.formUnion(list.ids(of: subject.address))
+                    } else if optOut.origin != .neverSubscribed {
+                        ids.elsewhere.formUnion(list.ids(of: subject.address))
+                    }
                 }
                 next = page.next
             }

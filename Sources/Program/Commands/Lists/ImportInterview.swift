@@ -1,0 +1,55 @@
+internal import Glibc
+internal import ListFiles
+
+/// Asks an import's open questions on the terminal, and returns the answers as options.
+enum ImportInterview {
+    static func ask(_ open: OpenQuestions) throws(CommandFailure) -> [ImportOption] {
+        guard open.tables.count == 1 else {
+            let index = try choose("Which table?", open.tables.map(\.summary))
+            return [open.tables[index].choice].compactMap(\.self)
+        }
+        var answers: [ImportOption] = []
+        for question in open.tables[0].questions {
+            Output.error(printable(question.text))
+            switch question.form {
+            case .consent(let column, let values): answers += try askConsent(column, values)
+            case .choice(let choices): answers.append(choices[try choose("Which?", choices.map(\.description))])
+            case .text(let option):
+                let text = try read("--\(option.name) [\(printable(option.value ?? ""))]:")
+                answers.append(text.isEmpty ? option : ImportOption(option.name, text))
+                // The other questions are garbled until the encoding is known.
+                if option.name == "encoding" { return answers }
+            }
+        }
+        return answers
+    }
+
+    private static func askConsent(_ column: String, _ values: [String]) throws(CommandFailure) -> [ImportOption] {
+        let labels = values.map { $0.isEmpty ? "(empty)" : $0 } + ["(any text)", "(the column is not about consent)"]
+        let chosen = try choose("Which values mean that someone wants mail? One or more numbers:", labels) {
+            $0.count == 1 || !$0.contains(labels.count - 1)
+        }
+        guard chosen != [labels.count - 1] else { return [.column(column, "text")] }
+        return chosen.map { ImportOption("consent", "\(column)=\((values + ["*"])[$0])") }
+    }
+
+    private static func choose(_ prompt: String, _ labels: [String]) throws(CommandFailure) -> Int {
+        try choose(prompt, labels) { $0.count == 1 }[0]
+    }
+
+    private static func choose(_ prompt: String, _ labels: [String], isValid: ([Int]) -> Bool) throws(CommandFailure)
+        -> [Int]
+    {
+        for (number, label) in zip(1..., labels) { Output.error("  \(number)  \(printable(cut(label, 200)))") }
+        while true {
+            let indices = try read(prompt).split { $0 == " " || $0 == "," }.map { Int(UInt16($0) ?? 0) - 1 }
+            if !indices.isEmpty, indices.allSatisfy(labels.indices.contains), isValid(indices) { return indices }
+        }
+    }
+
+    private static func read(_ prompt: String) throws(CommandFailure) -> String {
+        Output.write(prompt + " ", to: STDERR_FILENO)
+        guard let line = readLine() else { throw CommandFailure("no answer was given. Nothing was imported") }
+        return line
+    }
+}

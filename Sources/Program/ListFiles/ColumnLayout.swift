@@ -1,0 +1,240 @@
+internal import CommandSupport
+internal import Contacts
+internal import Primitives
+
+/// Decides what each column of a file means, and collects the questions that remain.
+struct ColumnLayout {
+    typealias Malformed = SeparatedTable.Malformed
+
+    /// In order of preference. `address` is last because it may be a postal address.
+    static let addressHeadings = ["email", "emailaddress", "emailadresse", "email1", "mail", "recipient", "address"]
+    private static let timeHeadings = ["at", "created", "createdat", "lastupdatetime", "date", "timestamp"]
+    private static let origins: Words = "recipient complaint operator application import never-subscribed unknown"
+
+    private(set) var columns: [ImportColumn]
+    private(set) var questions: [ImportQuestion] = []
+    private let content: ImportFile.Content
+    private let options: ImportOptions
+    /// The line of the header.
+    private let line: Int
+
+    /// - Parameter isGarbled: Whether the encoding is unknown, so that only ASCII is readable.
+    init(
+        _ surveys: [ColumnSurvey], of content: ImportFile.Content, _ options: ImportOptions, line: Int, isGarbled: Bool
+    ) throws(Malformed) {
+        self.content = content
+        self.options = options
+        self.line = line
+        let headings = surveys.map(\.heading.text)
+        columns = surveys.enumerated().map { index, survey in
+            let text = survey.heading.text
+            let isUsable = text.count <= 200 && printable(text) == text && headings.count { $0 == text } == 1
+            return ImportColumn(
+                survey, reference: isUsable && (!isGarbled || text.allSatisfy(\.isASCII)) ? text : "#\(index + 1)")
+        }
+        if content != .unsubscribes, headings == ["address", "user", "list", "at", "origin"] {
+            throw Malformed(
+                line: line, text: "this is an export of unsubscribes", advice: ["use baton unsubscribes import"])
+        }
+        for (heading, use) in options.uses {
+            for index in try indices(named: heading, by: "column") { columns[index].given = use }
+        }
+        try applyDeclaredConsent()
+        try chooseAddress()
+        chooseFields()
+        chooseRules()
+        let suspects = findSuspects()
+        dropMisleadingFields()
+        if content == .contacts { try chooseAttributes(first: suspects) }
+        for index in columns.indices {
+            if let question = columns[index].chooseFormat(options.dateOrder) { questions.append(question) }
+        }
+    }
+
+    // MARK: Finding columns
+
+    private var headings: String { columns.prefix(100).map(\.heading).joined(separator: ", ") }
+
+    private func indices(exactly text: String) -> [Int] {
+        columns.indices.filter { columns[$0].survey.heading.text == text }
+    }
+
+    private func indices(named text: String, by option: String) throws(Malformed) -> [Int] {
+        let name = SeparatedTable.name(text)
+        let numbered = columns.indices.filter { text == "#\($0 + 1)" }
+        let similar = columns.indices.filter { columns[$0].survey.heading.name == name }
+        if let found = [indices(exactly: text), numbered, similar].first(where: { !$0.isEmpty }) { return found }
+        throw Malformed(line: line, text: "--\(option): no column is named \(text); the columns are \(headings)")
+    }
+
+    private func openIndices(_ names: [String]) -> [Int] {
+        names.flatMap { name in columns.indices.filter { columns[$0].isOpen && columns[$0].survey.heading.name == name }
+        }
+    }
+
+    // MARK: Fields
+
+    private mutating func chooseAddress() throws(Malformed) {
+        let byContent = columns.indices.filter { columns[$0].isOpen && columns[$0].survey.hasAddresses }
+        let byHeading = openIndices(Self.addressHeadings)
+        var address =
+            byHeading.first { columns[$0].survey.sample.contains { $0.contains(bytes: "@") } }
+            ?? byHeading.first { byContent.isEmpty || columns[$0].survey.heading.name.hasPrefix("email") }
+        if let name = options.addressColumn { address = try indices(named: name, by: "email-column")[0] }
+        // The column of an account's owner repeats a few addresses.
+        let candidates = byContent.sorted { columns[$0].survey.sample.count > columns[$1].survey.sample.count }
+        if address == nil, candidates.count > 1 {
+            let shown = candidates.map { "\(columns[$0].title) \(grouped(columns[$0].survey.addresses))" }
+            questions.append(
+                ImportQuestion(
+                    "several columns have addresses: " + shown.joined(separator: " · "),
+                    .choice(candidates.map { ImportOption("email-column", columns[$0].reference) })))
+        }
+        guard let address = address ?? candidates.first else {
+            throw Malformed(line: line, text: "name the column with the addresses with --email-column: \(headings)")
+        }
+        columns[address].field = .address
+        columns[address].given = nil
+    }
+
+    /// Finds the fields by their headings in Baton's and the providers' exports.
+    private mutating func chooseFields() {
+        let plain = { (fields: [ImportFile.Field]) in fields.map { ($0, [$0.rawValue]) } + [(.at, Self.timeHeadings)] }
+        let fields: [(ImportFile.Field, [String])] =
+            switch content {
+            case .contacts: [(.origin, ["unsubscribeorigin"])]
+            case .unsubscribes: plain([.user, .list, .reason]) + [(.origin, ["unsubscribeorigin", "origin"])]
+            case .suppressions: plain([.cause, .reason, .upstream, .until])
+            }
+        for (field, names) in fields {
+            let index = openIndices(names).first {
+                field != .origin || columns[$0].survey.sample.allSatisfy(Self.origins.has)
+            }
+            if let index { columns[index].field = field }
+        }
+    }
+
+    private mutating func dropMisleadingFields() {
+        // If the file also lists subscribers, a creation time is the time of the sign-up, not of an opt-out.
+        let isMixed = columns.contains(where: \.hasSubscribers)
+        for (index, column) in columns.enumerated() {
+            if isMixed, column.field == .at, column.survey.heading.name != "at" { columns[index].field = nil }
+            // Unsubscribes store no reason. The column was mapped to `reason` only to avoid mistaking it for a status.
+            if content == .unsubscribes, column.field == .reason { columns[index].field = nil }
+        }
+    }
+
+    // MARK: Consent
+
+    private mutating func applyDeclaredConsent() throws(Malformed) {
+        var texts: [Int: [String]] = [:]
+        for text in options.consents {
+            let heading =
+                columns.map(\.survey.heading.text).first { text.hasPrefix(bytes: $0 + "=") } ?? text.split(
+                    atFirst: "=")?.before ?? ""
+            for index in try indices(named: heading, by: "consent") {
+                texts[index, default: []].append(text.removing(prefix: heading + "=") ?? "")
+            }
+        }
+        for (index, given) in texts {
+            let survey = columns[index].survey
+            let declared = DeclaredConsent(given, among: survey.sample, of: content)
+            columns[index].rule = ConsentRule(declared)
+            let unused = declared.unused(among: survey.sample + (survey.blank > 0 ? [""] : []))
+            guard survey.isSampleComplete, let value = unused.values.first else { continue }
+            let text = "--consent: no cell of \(columns[index].title) is \"\(value)\"; it has \(survey.summary)"
+            if unused.isAll { throw Malformed(line: line, text: text) }
+            columns[index].warnings.append(text)
+        }
+    }
+
+    private mutating func chooseRules() {
+        let isOwnExport = ["unsubscribed", ContactExport.originHeading].allSatisfy { !indices(exactly: $0).isEmpty }
+        let hasEmailOptOut = columns.contains {
+            $0.survey.heading.name.contains(bytes: "email") && ConsentRule($0.survey.heading)?.kind == .optOut
+        }
+        for (index, column) in columns.enumerated() where column.isOpen {
+            let survey = column.survey
+            if isOwnExport, survey.heading.name != "unsubscribed",
+                survey.consentRule != nil || survey.mayExpressConsent(beside: [.status])
+            {
+                // Other consent columns are left over from earlier imports.
+                let option = ImportOption.column(column.reference, survey.consentRule?.kind.rawValue ?? "opt-out")
+                columns[index].given = .text
+                columns[index].warnings.append(
+                    "\(column.heading) is not read as consent, because baton's export has that in the column unsubscribed; "
+                        + "if you have edited it, add \(option)")
+            } else if survey.heading.mayBePostal && hasEmailOptOut
+                || isOwnExport && survey.numbers.unclearValue(among: survey.filled) != nil
+            {
+                columns[index].given = .text
+            } else if survey.heading.mayBePostal, survey.filled > 0 {
+                columns[index].warnings.append(
+                    "\(column.heading) is read as an opt-out; if it is about letters, add \(ImportOption.column(column.reference, "text"))"
+                )
+            }
+        }
+        for index in columns.indices { columns[index].chooseRule() }
+        let isAlone = columns.count { $0.rule != nil } == 1
+        for index in columns.indices { columns[index].adaptRule(to: options, isAlone: isAlone) }
+    }
+
+    /// Asks about each unexplained column that may express consent, and returns those.
+    private mutating func findSuspects() -> [Int] {
+        // A file with origins is Baton's own export. It marks contacts who never subscribed, as a status column does.
+        let known = columns.compactMap { $0.field == .origin ? .status : $0.rule?.kind }
+        var suspects: [Int] = []
+        for (index, column) in columns.enumerated() where column.isOpen {
+            let advice = "if it marks an opt-out, add \(ImportOption.column(column.reference, "opt-out"))"
+            if column.survey.mayExpressConsent(beside: known) {
+                if !options.declaresConsent { suspects.append(index) }
+                guard column.survey.heading.suggestsEnding else { continue }
+                columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")
+            } else if content == .contacts, column.survey.hasUnexplainedDates {
+                columns[index].warnings.append("\(column.heading): only some rows have a date; \(advice)")
+            } else if known.isEmpty, !options.declaresConsent, column.survey.filled == 0,
+                ConsentRule(column.survey.heading)?.kind == .optIn
+            {
+                columns[index].warnings.append("\(column.heading) is empty in every row, so it is not read as consent")
+            }
+        }
+        questions += suspects.map { columns[$0].consentQuestion }
+        return suspects
+    }
+
+    // MARK: Attributes
+
+    /// - Parameter suspects: The columns that may become consent columns, which are always kept.
+    private mutating func chooseAttributes(first suspects: [Int]) throws(Malformed) {
+        var kept = options.kept.isEmpty ? Set(columns.indices) : []
+        for text in options.kept {
+            for name in indices(exactly: text).isEmpty ? text.split(bytes: ",") : [text] {
+                kept.formUnion(try indices(named: name, by: "keep"))
+            }
+        }
+        var taken = Set(Contact.reservedNames)
+        for (index, column) in columns.enumerated() where column.field == nil && !column.isIgnored {
+            guard column.rule == nil || column.survey.heading.name != "unsubscribed" else { continue }
+            let converted = Contact.attributeName(forHeading: column.survey.heading.text)
+            let base = converted.isEmpty ? "column_\(index + 1)" : converted
+            var (name, number) = (base.truncated(toBytes: Contact.maximumName), 1)
+            while !taken.insert(name.lowercased()).inserted {
+                number += 1
+                name = "\(base.truncated(toBytes: Contact.maximumName - 5))_\(number)"
+            }
+            if column.survey.filled > 0, kept.contains(index) || column.rule != nil { columns[index].attribute = name }
+        }
+        let attributes = columns.indices.filter { columns[$0].attribute != nil }
+        guard attributes.count > Contact.maximumAttributes else { return }
+        func rank(_ index: Int) -> Int {
+            columns[index].rule != nil || suspects.contains(index) ? .max : columns[index].survey.filled
+        }
+        let names = attributes.sorted { rank($0) > rank($1) }.prefix(Contact.maximumAttributes).sorted().map {
+            columns[$0].reference.contains(bytes: ",") ? "#\($0 + 1)" : columns[$0].reference
+        }
+        questions.append(
+            ImportQuestion(
+                "\(attributes.count) columns have values, and a contact can keep \(Contact.maximumAttributes); the fullest are suggested",
+                .text(ImportOption("keep", names.joined(separator: ",")))))
+    }
+}

@@ -1,0 +1,105 @@
+internal import Compression
+internal import Primitives
+
+package struct UnreadableFile: Error {
+    package let text: String
+
+    init(_ text: String) { self.text = text }
+
+    static func damagedWorkbook(_ reason: String) -> UnreadableFile {
+        UnreadableFile("the workbook is damaged: \(reason); save it as CSV")
+    }
+}
+
+/// Limits the bytes that one file unpacks to, since a small archive can hold terabytes.
+final class UnpackingBudget {
+    private let limit: Int
+    private var spent = 0
+
+    init(_ limit: Int) { self.limit = limit }
+
+    func spend(_ count: Int) throws(UnreadableFile) {
+        guard count <= limit - spent else {
+            throw UnreadableFile("it unpacks to more than \(limit >> 20) MiB; unpack it yourself, or save it as CSV")
+        }
+        spent += count
+    }
+}
+
+/// One table of an imported file: the file itself, a file of an archive, or a sheet of a workbook.
+package struct Sheet {
+    /// Such as a compressed workbook in an archive.
+    private static let maximumNesting = 3
+    private static let tableEndings = [
+        ".csv", ".tsv", ".tab", ".txt", ".json", ".xlsx", ".xlsm", ".xls", ".ods", ".gz", ".zip",
+    ]
+
+    /// Empty for the file itself.
+    let name: String
+    let text: [UInt8]
+    /// Whether `text` is a conversion to UTF-8.
+    var isConverted = false
+    /// Why it cannot be imported.
+    var defect: String?
+
+    var hasAddresses: Bool { text.contains(0x40) }
+
+    /// Recognises the format by the content, so that it works in a pipe.
+    package static func all(in bytes: [UInt8], limit: Int = 1 << 30) throws(UnreadableFile) -> [Sheet] {
+        try unpack(bytes, named: "", depth: 0, UnpackingBudget(limit))
+    }
+
+    private static func unpack(_ bytes: [UInt8], named name: String, depth: Int, _ budget: UnpackingBudget)
+        throws(UnreadableFile) -> [Sheet]
+    {
+        func path(_ inner: String) -> String { name.isEmpty ? inner : "\(name)/\(inner)" }
+        guard depth <= maximumNesting,
+            !bytes.dropFirst(257).starts(with: "ustar".utf8) || !bytes.prefix(100).contains(0)
+        else {
+            throw UnreadableFile("this is a tar archive, or has archives within archives; unpack it yourself")
+        }
+        guard !bytes.starts(with: [0xd0, 0xcf, 0x11, 0xe0]) else {
+            throw UnreadableFile("this is an .xls workbook, or has a password; save it as .xlsx without one, or as CSV")
+        }
+        if bytes.starts(with: [0x1f, 0x8b]) {
+            return try unpack(inflate(bytes, budget), named: name, depth: depth + 1, budget)
+        }
+        guard bytes.starts(with: [0x50, 0x4b, 3, 4]) || bytes.starts(with: [0x50, 0x4b, 5, 6]) else {
+            return [Sheet(name: name, text: bytes)]
+        }
+        let archive = try ZipArchive(bytes, budget)
+        var sheets: [Sheet] = []
+        if archive.has(Workbook.mainPart) {
+            let workbook = try Workbook(archive, budget)
+            for sheet in workbook.sheets { sheets.append(try workbook.sheet(path(sheet.name), at: sheet.path)) }
+            return sheets
+        }
+        for file in archive.names
+        where tableEndings.contains(where: { file.lowercased().hasSuffix($0) }) && !file.hasPrefix("__MACOSX/") {
+            sheets += try unpack(archive.read(file), named: path(file), depth: depth + 1, budget)
+        }
+        guard !sheets.isEmpty else {
+            throw UnreadableFile(
+                "this is neither an .xlsx workbook nor an archive with a table; save it as .xlsx or as CSV")
+        }
+        return sheets
+    }
+
+    private static func inflate(_ bytes: [UInt8], _ budget: UnpackingBudget) throws(UnreadableFile) -> [UInt8] {
+        let inflater = Inflater()
+        var output: [UInt8] = []
+        var failure: UnreadableFile?
+        func take(_ piece: UnsafeRawBufferPointer) -> Bool {
+            do { try budget.spend(piece.count) } catch { failure = error }
+            if failure == nil { output += piece }
+            return failure == nil
+        }
+        let isValid = stride(from: 0, to: bytes.count, by: 1 << 20).allSatisfy { start in
+            bytes[start...].prefix(1 << 20).withUnsafeBytes { inflater.append($0, take) }
+        }
+        guard isValid, inflater.isComplete else {
+            throw failure ?? UnreadableFile("the gzip data is damaged or incomplete; download it again")
+        }
+        return output
+    }
+}

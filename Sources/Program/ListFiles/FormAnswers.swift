@@ -1,0 +1,58 @@
+/// Recognises answers to a question of yes or no by their form, whatever the question is about.
+struct FormAnswers {
+    private static let negations: Words = "not don dont never nicht kein keine pas niet geen"
+    /// With these, people speak of themselves or are spoken to.
+    private static let persons: Words =
+        "i me my we you ich mich mir wir je j moi vous ik mij quiero acepto deseo please thanks"
+    private static let interrogatives: Words =
+        "how what which where when who why wie was welche wo woher comment quel quelle"
+
+    private let heading: Heading
+    private let answers: [(words: [String], count: Int)]
+    private let hasBlanks: Bool
+
+    init(_ counts: [String: Int], hasBlanks: Bool, under heading: Heading) {
+        self.heading = heading
+        self.hasBlanks = hasBlanks
+        answers = counts.map { ($0.prefix(300).lowercased().split { !$0.isLetter }.map(String.init), $1) }
+    }
+
+    var areLikely: Bool {
+        // A word such as "name" explains a short heading, but not a sentence.
+        if heading.words.count <= 3, heading.isHarmless { return false }
+        let (yes, no) = (cells(startingWith: .yes), cells(startingWith: .no))
+        if yes > 0, no > 0, (yes + no) * 2 >= answers.reduce(0, { $0 + $1.count }) { return true }
+        guard answers.count <= 4, answers.allSatisfy({ !$0.words.isEmpty }) else { return false }
+        let isChoice = answers.count > 1 || hasBlanks
+        let isSpoken = answers.contains { $0.words.count > 1 && Self.persons.hasAny(of: $0.words) }
+        let isRefusal = answers.contains { $0.words.count == 1 && ["no", "never"].contains($0.words[0]) }
+        return isChoice && (asksYesOrNo || isSpoken || isRefusal || yes > 0 || hasOpposites)
+            || no > 0 && (isSpoken || asksYesOrNo)
+    }
+
+    private func cells(startingWith words: Words) -> Int {
+        answers.reduce(0) { sum, answer in
+            // These also begin names and phrases.
+            guard let first = answer.words.first, first.utf8.count > 1, !["on", "off", "da"].contains(first) else {
+                return sum
+            }
+            return words.has(first) ? sum + answer.count : sum
+        }
+    }
+
+    private var asksYesOrNo: Bool {
+        guard !Self.interrogatives.hasAny(of: Array(heading.words.prefix(2))) else { return false }
+        return heading.text.contains { "?？؟".contains($0) }
+            || heading.words.count > 2 && Self.persons.hasAny(of: heading.words)
+    }
+
+    /// Such as "Interested" and "Not interested", or "Agree" and "Disagree".
+    private var hasOpposites: Bool {
+        answers.contains { one in
+            answers.contains { other in
+                other.words.joined() == "dis" + one.words.joined()
+                    || Self.negations.hasAny(of: other.words) && Set(one.words).isStrictSubset(of: other.words)
+            }
+        }
+    }
+}

@@ -1,0 +1,36 @@
+internal import Primitives
+
+enum DecimalSign: String, CaseIterable {
+    case point = "decimal-point"
+    case comma = "decimal-comma"
+
+    /// The number as segments read it, with a point and without groups of digits; nil if it is not written with this sign.
+    func number(_ text: String) -> String? {
+        guard text.utf8.count <= 30, text.utf8.allSatisfy({ (0x2c...0x39).contains($0) }) else { return nil }
+        let (sign, separator) = self == .point ? (".", ",") : (",", ".")
+        let parts = (text.removing(prefix: "-") ?? text).split(bytes: sign, omittingEmptySubsequences: false)
+        guard let groups = parts.first?.split(bytes: separator, omittingEmptySubsequences: false), parts.count <= 2,
+            (groups + parts.dropFirst()).allSatisfy({ !$0.isEmpty && $0.utf8.allSatisfy { $0 >= 0x30 } }),
+            groups.count <= 1
+                || groups[0].count <= 3 && groups[0].first != "0" && groups.dropFirst().allSatisfy({ $0.count == 3 })
+        else { return nil }
+        return text.replacing(bytes: separator, with: "").replacing(bytes: sign, with: ".")
+    }
+}
+
+/// Finds out whether a column has a number such as `1.200`, and nothing that shows its point to be a decimal one.
+struct NumberSurvey {
+    private var ambiguous: String?
+    private var signs: Set<DecimalSign> = []
+    private var count = 0
+
+    mutating func add(_ text: String) {
+        if text.utf8.allSatisfy({ (0x30...0x39).contains($0) }) { return count += 1 }
+        let fitting = DecimalSign.allCases.filter { $0.number(text) != nil }
+        if !fitting.isEmpty { count += 1 }
+        if fitting.count == 1 { signs.insert(fitting[0]) }
+        if fitting.count == 2, ambiguous == nil, text.contains(bytes: ".") { ambiguous = text }
+    }
+
+    func unclearValue(among filled: Int) -> String? { count * 2 > filled && signs != [.point] ? ambiguous : nil }
+}

@@ -56,7 +56,8 @@ extension Node {
 
     /// The journal whose owner decides the claim; nil if the claim cannot concern kept mail in this node's journals.
     private func journal(deciding claim: DeliveryClaim) -> JournalID? {
-        guard mayWrite(3) else { return nil }
+        // The owner may have activated the version, and kept mail, before this node has.
+        guard shared.versions.marked >= 3 else { return nil }
         if let key = queue.key(of: claim.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
         guard claim.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {

@@ -3,6 +3,14 @@ internal import SMTP
 
 /// Parses values that occur in the requests of several features. `name` is the field name to use in error messages.
 package enum Parse {
+    /// `*@example.org` is a valid address, but whoever writes it means more than one.
+    package static func rejectPattern(_ address: String, remedy: String) throws(ServiceError) {
+        guard let local = address.split(atLast: "@")?.before,
+            local.hasPrefix("*") || local.hasSuffix("*") || local == "%"
+        else { return }
+        throw ServiceError("address: \(address.prefix(300)) is a pattern, which would stop no mail; \(remedy)")
+    }
+
     package static func mailbox(_ text: String, _ name: String) throws(ServiceError) -> String {
         // Text that was copied from a web page may have invisible characters around it.
         let visible = text.trimmingScalars { !$0.isASCII && $0.properties.isDefaultIgnorableCodePoint }

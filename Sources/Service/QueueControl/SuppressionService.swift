@@ -140,6 +140,7 @@ package struct SuppressionService: Service {
         guard text.contains(bytes: "@") else {
             throw ServiceError("address: \(text) is not a valid address; write a whole domain as @example.net")
         }
+        try Parse.rejectPattern(text, remedy: "write a whole domain as @\(text.split(atLast: "@")?.after ?? "")")
         let address =
             text.hasPrefix(bytes: "@")
             ? "@" + (try Parse.domain(String(text.unicodeScalars.dropFirst()), "address"))

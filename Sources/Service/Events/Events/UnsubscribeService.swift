@@ -105,6 +105,7 @@ package struct UnsubscribeService: Service {
                 guard let origin = OptOut.Origin(rawValue: entry.origin ?? "operator") else {
                     throw ServiceError("origin: \(OptOut.Origin.expectation)")
                 }
+                if isAdding { try Parse.rejectPattern(entry.address, remedy: "give each address") }
                 let subject = try Unsubscription(entry)
                 entries[subject] = OptOut(origin, at: entry.time ?? now).following(entries[subject])
                 if !isAdding, let former = subject.formerEntry(spelled: entry.address) {

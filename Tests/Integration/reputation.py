@@ -9,7 +9,7 @@ from email.message import EmailMessage
 from email.utils import formatdate, make_msgid
 
 import broadcasts
-from event_support import ANN, BOB, Service, request
+from event_support import ANN, BOB, HTML, Service, request
 from provider_outage import Provider, send_to
 from support import Stage, Upstream, check, command, connect, equal, main, settle, submit, until
 from tiers import declare
@@ -56,7 +56,9 @@ def findings(node, name="sender-held"):
 
 
 def holds(node):
-    return [problem["action"]["body"] for problem in findings(node)]
+    """Each hash of a content is replaced by True."""
+    scopes = [problem["action"]["body"] for problem in findings(node)]
+    return [{name: name == "content" or value for name, value in scope.items()} for scope in scopes]
 
 
 def await_rest(node):
@@ -74,7 +76,7 @@ def incidents():
         # The bounds below depend on how often the nodes gossip, which is eight times per lease.
         service = Service(stage, 3, upstream=upstream, lease="2s", tracking=False, **HOLD).start()
         nodes = list(service.nodes)
-        until(lambda: service.node.status()["version"]["active"] >= 3, "the cluster is finalized")
+        until(lambda: service.node.status()["version"]["active"] >= 4, "the cluster is finalized")
         for number in range(100):
             if number == 10:
                 nodes.pop().kill()
@@ -85,7 +87,8 @@ def incidents():
             upstream.find(f"code {number}.".encode())
         command(service.node, "queue", "retry", "--all", "--yes")
         await_rest(service.node)
-        equal(sorted(holds(nodes[1]), key=len), [{"user": "shop"}, {"client": "127.0.0.1", "to": ANN}], "holds")
+        loop = {"client": "127.0.0.1", "to": ANN, "content": True}
+        equal(sorted(holds(nodes[1]), key=len), [{"user": "shop"}, loop], "holds")
         copies, bounces = upstream.count(ANN), len(upstream.rejected)
         check(copies <= 100 and bounces <= 300, f"{copies} copies and {bounces} bounces")
 
@@ -102,18 +105,20 @@ def incidents():
 
 
 def late_bounces():
-    """Late bounces hold a key and a relay client with their queued mail, and the holds survive a restart"""
+    """Late bounces hold a key's tag and a relay client's list, but not their other mail, also after a restart"""
     with Stage() as stage:
         service, events = Service(stage, feedback=True, **HOLD).start(), []
         for number in range(4):
             to, name = [f"r{number}-{n}@example.net" for n in range(100)], f"<{number}@example.com>"
-            submit(service.node, f"Message-ID: {name}\r\n\r\nOffer\r\n".encode(), to=to[:50])
-            names = [name] * 50 + [service.send("Offer", to[50:])["messageId"]] * 50
+            submit(service.node, f"Message-ID: {name}\r\nList-Id: A <a.b>\r\n\r\nOffer\r\n".encode(), to=to[:50])
+            sent = [service.send("Offer", to[n:n + 10], tags=["offer"])["messageId"] for n in range(50, 100, 10)]
+            names = [name] * 50 + [one for one in sent for _ in range(10)]
             report = {"event": "bounced", "reason": "550 5.1.1 no such user"}
             events += [{**report, "messageId": names[n], "recipient": to[n]} for n in range(100)]
         service.node.await_empty()
         service.run("upstreams", "disable", "up1", "--reason", "to keep mail queued")
-        service.send("Waiting")
+        service.send("Waiting", tags=["offer"])
+        service.send("Password")
         headers = {"Authorization": "Bearer a-secret-for-feedback"}
 
         def is_reported():
@@ -125,7 +130,35 @@ def late_bounces():
         await_rest(service.node)
         service.node.kill()
         service.node.start()
-        equal((len(holds(service.node)), service.node.queued()), (2, 1), "holds and messages after a restart")
+        expected = [{"client": "127.0.0.1", "list": "a.b"}, {"user": "shop", "tag": "offer"}]
+        equal((sorted(holds(service.node), key=min), service.node.queued()), (expected, 1), "after a restart")
+        service.copies("Password")
+        service.run("reputation", "release", "--user", "shop", "--tag", "offer", "--yes")
+        service.copies("Waiting")
+
+
+def narrow_loop():
+    """Announcements and different links are no loop, and cancelling a real one spares the recipient's other mail"""
+    with Stage() as stage:
+        service = Service(stage, tracking={"clicks": ["shop"]}, **HOLD).start()
+        entries = [{"to": [{"email": f"c{n}@example.net"}], "bcc": [{"email": BOB}]} for n in range(60)]
+        mail = {"from": {"email": "shop@example.com"}, "subject": "Terms"}
+        mail |= {"content": [{"type": "text/html", "value": HTML}], "personalizations": entries + entries[:1] * 60}
+        equal(service.call("POST", "/v3/mail/send", mail).status, 202, "the announcement")
+        for number in range(60):
+            service.send("Sign", BOB, html=f'<a href="https://example.com/{number:02}">Open</a>')
+            service.send("Again")
+        await_rest(service.node)
+        equal(holds(service.node), [{"user": "shop", "to": ANN, "content": True}], "holds")
+        service.run("upstreams", "disable", "up1", "--reason", "to keep mail queued")
+        service.send("Password")
+        service.node.kill()
+        service.node.start()
+        service.run("reputation", "cancel", "--user", "shop", "--to", ANN, "--yes")
+        service.run("upstreams", "enable", "up1")
+        service.copies("Password")
+        service.node.await_empty()
+        check(sum(ANN in mail.recipients for mail in service.upstream.mail) < 60, "the cancelled copies were sent")
 
 
 def broadcast():
@@ -133,13 +166,13 @@ def broadcast():
     with Stage() as stage:
         upstream = Mailboxes(stage, unknown="c")
         service = Service(stage, upstream=upstream, **HOLD).start()
-        broadcasts.prepare(service, 500)
+        broadcasts.prepare(service, 400)
         # All of it is queued before the hold begins, so only the hold keeps it from counting as sent.
         queued = threading.Event()
         stage.cleanups.append(queued.set)
         upstream.script = lambda *step: queued.wait() and upstream.answer(*step)
         identifier = broadcasts.start(service)
-        until(lambda: service.node.queued() == 500, "the whole broadcast is queued")
+        until(lambda: service.node.queued() == 400, "the whole broadcast is queued")
         queued.set()
         equal(until(lambda: holds(service.node), "a hold", 120), [{"user": "shop", "broadcast": identifier}], "holds")
         service.send("Receipt")
@@ -204,11 +237,11 @@ def warning():
         text = service.run(*warnings[1]["you"].split("baton ")[1].split("·")[0].split())
         check("warning" not in text, text)
         text = service.run("reputation", "cancel", "--user", "shop", "--dry-run")
-        check("unrelated mail" in text, text)
+        check("repeated content" in text and "unrelated mail" not in text, text)
         text = service.run("reputation", "hold", "--user", "shpo")
         check("no key or user is named shpo" in text, text)
         service.run(*text.split("baton ")[-1].split(), "--yes")
-        equal(holds(service.node), [{"user": "shop", "to": ANN}], "holds")
+        equal(holds(service.node), [{"user": "shop", "to": ANN, "content": True}], "holds")
 
 
 def untracked_links():
@@ -242,5 +275,5 @@ def ordinary_mail():
 
 
 if __name__ == "__main__":
-    main(incidents, late_bounces, broadcast, paused_broadcast, scheduled_broadcast, warning,
+    main(incidents, late_bounces, narrow_loop, broadcast, paused_broadcast, scheduled_broadcast, warning,
          untracked_links, ordinary_mail)

@@ -69,6 +69,7 @@ struct RandomRecords {
         accept.isEightBit = random.chance(0.5)
         accept.isInternationalized = random.chance(0.5)
         accept.isUncertain = random.chance(0.5)
+        accept.repeatedContent = UInt32(truncatingIfNeeded: accept.size)
         accept.fingerprint =
             random.chance(0.5)
             ? Fingerprint(random.chance(0.5) ? .content : .key, high: number64(), low: number64()) : nil

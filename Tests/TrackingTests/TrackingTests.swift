@@ -38,6 +38,19 @@ struct TrackingTests {
         #expect(HTMLText(Array(html.utf8)).text == "a b c d e\n\nf g  h\n i ")
     }
 
+    @Test(arguments: [
+        (
+            "<div style='display:none'>Sale<a href='http://a'>x</a></div><p>&Scaron;&check; it&#146;s &no;",
+            "Š✓ it’s &no;"
+        ),
+        (
+            "<span class=preview>Sale&zwnj;&nbsp;&#847; &shy;</span><p>&nbsp;</p><p>5&nbsp;kg a&zwnj;b",
+            "Sale\n\n5\u{a0}kg a\u{200c}b"
+        ),
+        ("<div style='max-height:0;overflow:hidden'>Sale</div>Text", "Text"), ("<p hidden>Sale<p>Text", "Sale\n\nText"),
+    ])
+    func derivedTextIsWhatAReaderSees(html: String, text: String) { #expect(HTMLText(Array(html.utf8)).text == text) }
+
     @Test("every document gets an unsubscribe link that a reader sees", arguments: 0..<500 as Range<UInt64>)
     func visibleLink(seed: UInt64) {
         let pieces = [

@@ -201,7 +201,7 @@ package final class Submission: Sendable {
     /// The recipients to bounce at acceptance, if the submitter has checked the suppression list itself.
     package let suppressedRecipients: [Address: Reply]?
     package let hold: Hold?
-    @Rare package private(set) var requestPart: RequestPart?
+    package let requestPart: RequestPart?
 
     package init(
         id: MessageID, envelope: Envelope, prefix: [UInt8], content: Content, size: UInt64, hasEightBit: Bool,
@@ -227,7 +227,7 @@ package final class Submission: Sendable {
         self.suppressions = suppressions
         self.suppressedRecipients = suppressedRecipients
         self.hold = hold
-        _requestPart = Rare(wrappedValue: requestPart)
+        self.requestPart = requestPart
     }
 
     package func replacing(

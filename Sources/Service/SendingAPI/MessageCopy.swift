@@ -175,7 +175,10 @@ struct MessageCopy: Sendable {
     private func sketch(of message: RequestBody) -> ContentSketch {
         let size = 1 << 20
         var sketch = ContentSketch(header: message[0..<size])
-        for start in stride(from: 0, to: message.count, by: size) { sketch.add(message[start..<start + size]) }
+        for start in stride(from: 0, to: message.count, by: size) {
+            // The last line counts only if it has a line end.
+            sketch.add(message[start..<start + size] + (start + size < message.count ? [] : [0x0a]))
+        }
         // To and Cc are in the header already, but mail from SMTP has its whole envelope in `to`.
         sketch.add(recipients: (request.bcc + request.to).prefix(100).map(\.address.bytes))
         return sketch

@@ -24,7 +24,7 @@ package struct BulkFields: Sendable {
             if name.elementsEqual("list-id".utf8) {
                 list = (value.split(atLast: "<")?.after ?? value).trimmingScalars { $0 == ">" || $0 == " " }
             }
-            if !name.elementsEqual("precedence".utf8) || ["bulk", "list"].contains(where: value.hasPrefix) {
+            if !name.elementsEqual("precedence".utf8) || ["bulk", "list"].contains(where: { value.hasPrefix($0) }) {
                 isBulk = true
             }
             return !routed.contains(name)

@@ -4,59 +4,6 @@ import Testing
 
 @testable import Node
 
-/// Three detectors that gossip four times a second.
-private struct Watches {
-    var nodes = Array(repeating: SenderWatch(at: Instant(nanoseconds: 0)), count: 3)
-    var now = Now(instant: Instant(nanoseconds: 0), wall: WallTime(milliseconds: 1_800_000_000_000))
-    var random: SeededRandom
-    var scope = SenderScope(user: "shop")
-    private var nextGossip = Instant(nanoseconds: 0)
-
-    init(_ seed: Int) { random = SeededRandom(seed: UInt64(seed)) }
-
-    var isHeld: Bool { nodes.contains { !$0.urgent.isEmpty } }
-    var isQuiet: Bool { nodes.allSatisfy(\.findings.isEmpty) }
-
-    mutating func wait(_ time: Duration) {
-        now = Now(instant: now.instant + time, wall: now.wall + time)
-        guard now.instant >= nextGossip else { return }
-        nextGossip = now.instant + .milliseconds(250)
-        for from in nodes.indices {
-            nodes[from].flush(at: now)
-            guard let value = nodes[from].gossip.publish(incarnation: 1, nodes: 3) else { continue }
-            for to in nodes.indices where to != from { nodes[to].absorb(value, from: "\(from)", at: now) }
-        }
-    }
-
-    private mutating func anyNode() -> Int { Int.random(in: nodes.indices, using: &random) }
-
-    /// Returns the send time of each recipient on which a report will come.
-    @discardableResult
-    mutating func send(_ count: Int, reported share: Double = 0, on node: Int? = nil) -> [WallTime] {
-        let (node, key) = (node ?? anyNode(), random.next())
-        nodes[node].count(
-            .init(scope: scope, time: now.wall.unixSeconds, counts: .init(tried: count, first: count)), key: key,
-            at: now)
-        return share == 0 ? [] : (0..<count).compactMap { _ in random.chance(share) ? now.wall : nil }
-    }
-
-    mutating func report(_ times: [WallTime], _ counts: Cohorts.Counts = .init(bounced: 1)) {
-        for time in times {
-            let node = anyNode()
-            nodes[node].report(.init(scope: scope, time: time.unixSeconds, counts: counts), accepted: time, at: now)
-        }
-    }
-
-    /// Filters like `Node.countCopy`, so that each node misses the first three copies.
-    mutating func copy(_ text: String, date: Int32? = nil) {
-        let node = anyNode()
-        guard let pair = SenderScope(user: "shop", to: "ann@example.com"),
-            ["recipient", "subject", text].allSatisfy({ nodes[node].copies.recurs(nameKey($0.utf8)) })
-        else { return }
-        nodes[node].count(copy: nameKey(text.utf8), date: date, pair, nodes: 3, at: now)
-    }
-}
-
 @Suite(.timeLimited) struct SenderWatchTests {
     @Test(arguments: 0..<10, [0, 3, 10, 50, 1000, 20_000])
     func aLoopIsHeldWithin100Copies(seed: Int, milliseconds: Int) {
@@ -129,17 +76,14 @@ private struct Watches {
         #expect(watches.isHeld)
     }
 
-    @Test func aReleaseForgetsOldCountsButNotNewOnes() throws {
+    @Test func aReleaseForgetsOldCountsButNotNewOnes() {
         var watches = Watches(1)
-        let (scope, bounces) = (try #require(watches.scope), watches.send(600, reported: 1))
+        let bounces = watches.send(600, reported: 1)
         watches.report(bounces)
         for _ in 0..<100 { watches.copy("invoice") }
         watches.wait(.seconds(5))
         #expect(watches.isHeld)
-        for node in watches.nodes.indices {
-            watches.nodes[node].urgent = []
-            watches.nodes[node].forgive(scope, at: watches.now)
-        }
+        watches.releaseAll()
         watches.wait(.seconds(2))
         watches.report(bounces + watches.send(10, reported: 1))
         for _ in 0..<10 { watches.copy("invoice") }
@@ -189,7 +133,7 @@ private struct Watches {
         #expect(UsualVolume(usual.value) == usual)
     }
 
-    @Test(arguments: 0..<20) func aSketchDependsOnlyOnSubjectAndText(seed: Int) {
+    @Test(arguments: 0..<20) func aSketchDependsOnlyOnWhatAReaderSees(seed: Int) {
         var random = SeededRandom(seed: UInt64(seed))
         func key(_ subject: String, _ text: String) -> UInt64 {
             let id = random.next()

@@ -97,7 +97,7 @@ struct MailgunAPI: MailAPI {
         guard value.contains("@"), !letters.contains("reply") else { return false }
         return words.contains { ["to", "tos", "cc", "ccs", "rcpt"].contains($0) }
             || ["recip", "bcc"].contains(where: letters.contains)
-            || ["cc", "toaddr", "toemail", "tolist"].contains(where: letters.hasPrefix)
+            || ["cc", "toaddr", "toemail", "tolist"].contains { letters.hasPrefix($0) }
     }
 
     /// Removes Mailgun's placeholders from a `List-Unsubscribe` field that also has the application's own link, as

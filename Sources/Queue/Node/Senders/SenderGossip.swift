@@ -55,8 +55,9 @@ package struct SenderGossip: Sendable {
         var written = 0
         for entry in entries where batch.bytes.count < budget / 4 {
             let (scope, counts) = (entry.scope, entry.counts)
-            let details = [scope?.broadcast ?? ""] + (names.map(entry.details) ?? [])
-            for text in [scope?.user, scope?.client, details.joined(separator: "\0")] { batch.writeString(text ?? "") }
+            let details: [String] = [scope?.broadcast ?? ""] + (names.map(entry.details) ?? [])
+            for text in [scope?.user, scope?.client] { batch.writeString(text ?? "") }
+            batch.writeString(details.joined(separator: "\0"))
             for number in [entry.time, counts.tried, counts.first, counts.bounced, counts.complained] {
                 batch.writeVariable(UInt64(clamping: number))
             }

@@ -57,7 +57,7 @@ package struct SenderScope: Codable, Hashable, Sendable {
     var isLoop: Bool { to != nil || content != nil || traffic == .repeated }
 
     /// The cluster version from which all nodes understand this scope.
-    package var version: UInt64 { list == nil && tag == nil && content == nil && traffic == nil ? 3 : 4 }
+    package var version: UInt32 { list == nil && tag == nil && content == nil && traffic == nil ? 3 : 4 }
 
     /// Whether all mail in `other` is in this scope.
     package func contains(_ other: SenderScope) -> Bool {

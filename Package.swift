@@ -22,275 +22,350 @@ let unoptimised = strict + [.unsafeFlags(["-Onone"], .when(configuration: .relea
 let oneJob = [
     "-whole-module-optimization", "-disable-batch-mode", "-no-emit-module-separately-wmo", "-num-threads", "2",
 ]
+let testing = unoptimised + [.unsafeFlags(oneJob)]
 
-func part(_ name: String, _ dependencies: String, exclude: [String] = [], settings: [SwiftSetting] = strict) -> Target {
-    .target(name: name, dependencies: names(dependencies), exclude: exclude, swiftSettings: settings)
-}
-
-func program(_ name: String, _ dependencies: String, settings: [SwiftSetting] = strict) -> Target {
-    .executableTarget(name: name, dependencies: names(dependencies), swiftSettings: settings)
-}
-
-func cTarget(_ name: String, linking libraries: [String] = []) -> Target {
-    .target(name: name, linkerSettings: libraries.map { .linkedLibrary($0) })
-}
-
-func library(_ name: String, pkgConfig: String? = nil, apt: String) -> Target {
-    .systemLibrary(name: name, pkgConfig: pkgConfig, providers: [.apt([apt])])
-}
-
-func tests(_ name: String, _ dependencies: String, exclude: [String] = []) -> Target {
-    .testTarget(
-        name: name, dependencies: names(dependencies) + ["TestSupport"], exclude: exclude,
-        swiftSettings: unoptimised + [.unsafeFlags(oneJob)])
-}
-
-func names(_ list: String) -> [Target.Dependency] {
-    list.split(whereSeparator: \.isWhitespace).map { .byName(name: String($0)) }
-}
-
-/// Places targets in a folder of Sources. `ops/imports` checks the direction of imports between the folders.
-func layer(_ folder: String, _ targets: Target...) -> [Target] {
-    for target in targets { target.path = "Sources/\(folder)/\(target.path ?? target.name)" }
-    return targets
-}
-
-/// Places a target in the folder that it shares with the other targets of its feature.
-func feature(_ folder: String, _ target: Target) -> Target {
-    target.path = "\(folder)/\(target.name)"
-    return target
-}
-
-let system = layer(
-    "Base/System",
-    cTarget("CChecksum", linking: ["m"]),
-    cTarget("CCrash"),
-    cTarget("CEmbeddedFiles"),
-    cTarget("CJemalloc", linking: ["jemalloc"]),
-    cTarget("CLinux"),
-    cTarget("CMicroHTTPD", linking: ["microhttpd", "gnutls"]),
-    cTarget("CReplyTables"),
-    .systemLibrary(name: "CByteScan"),
-    library("CTLS", pkgConfig: "libssl", apt: "libssl-dev"),
-    library("CCrypto", pkgConfig: "libcrypto", apt: "libssl-dev"),
-    library("CSASL", pkgConfig: "libgsasl", apt: "libgsasl-dev"),
-    library("CCurl", pkgConfig: "libcurl", apt: "libcurl4-openssl-dev"),
+// One list for each folder of Sources. `ops/imports` checks the direction of imports between them.
+let system: [Target] = [
+    .target(name: "CChecksum", path: "Sources/Base/System/CChecksum", linkerSettings: [.linkedLibrary("m")]),
+    .target(name: "CCrash", path: "Sources/Base/System/CCrash"),
+    .target(name: "CEmbeddedFiles", path: "Sources/Base/System/CEmbeddedFiles"),
+    .target(name: "CJemalloc", path: "Sources/Base/System/CJemalloc", linkerSettings: [.linkedLibrary("jemalloc")]),
+    .target(name: "CLinux", path: "Sources/Base/System/CLinux"),
+    .target(
+        name: "CMicroHTTPD", path: "Sources/Base/System/CMicroHTTPD",
+        linkerSettings: [.linkedLibrary("microhttpd"), .linkedLibrary("gnutls")]),
+    .target(name: "CReplyTables", path: "Sources/Base/System/CReplyTables"),
+    .systemLibrary(name: "CByteScan", path: "Sources/Base/System/CByteScan"),
+    .systemLibrary(
+        name: "CTLS", path: "Sources/Base/System/CTLS", pkgConfig: "libssl", providers: [.apt(["libssl-dev"])]),
+    .systemLibrary(
+        name: "CCrypto", path: "Sources/Base/System/CCrypto", pkgConfig: "libcrypto", providers: [.apt(["libssl-dev"])]),
+    .systemLibrary(
+        name: "CSASL", path: "Sources/Base/System/CSASL", pkgConfig: "libgsasl", providers: [.apt(["libgsasl-dev"])]),
+    .systemLibrary(
+        name: "CCurl", path: "Sources/Base/System/CCurl", pkgConfig: "libcurl",
+        providers: [.apt(["libcurl4-openssl-dev"])]),
     // Its pkg-config file requires packages that only a static library needs.
-    library("CUnbound", apt: "libunbound-dev"),
-    library("CSQLite", pkgConfig: "sqlite3", apt: "libsqlite3-dev"),
-    library("CZlib", pkgConfig: "zlib", apt: "zlib1g-dev"),
-    library("CZip", apt: "libzip-dev"),
-    library("CExpat", apt: "libexpat1-dev"),
-    library("CIDN2", apt: "libidn2-dev"))
+    .systemLibrary(name: "CUnbound", path: "Sources/Base/System/CUnbound", providers: [.apt(["libunbound-dev"])]),
+    .systemLibrary(
+        name: "CSQLite", path: "Sources/Base/System/CSQLite", pkgConfig: "sqlite3",
+        providers: [.apt(["libsqlite3-dev"])]),
+    .systemLibrary(
+        name: "CZlib", path: "Sources/Base/System/CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
+    .systemLibrary(name: "CZip", path: "Sources/Base/System/CZip", providers: [.apt(["libzip-dev"])]),
+    .systemLibrary(name: "CExpat", path: "Sources/Base/System/CExpat", providers: [.apt(["libexpat1-dev"])]),
+    .systemLibrary(name: "CIDN2", path: "Sources/Base/System/CIDN2", providers: [.apt(["libidn2-dev"])]),
+]
 
-let base = layer(
-    "Base",
-    part("Primitives", "CChecksum CCrypto"),
-    part("Crashes", "Primitives CCrash"),
-    part("Platform", "Primitives Crashes CLinux"),
-    part("EventLoop", "Primitives Crashes CLinux CTLS CCrypto"),
-    part("DNS", "Primitives EventLoop CUnbound"),
-    part("Compression", "CZlib"),
-    part("HTTP", "Primitives Crashes Platform EventLoop CMicroHTTPD CCurl Compression"),
-    part("SQLiteDatabase", "Primitives CSQLite"),
-    part("Authentication", "Primitives CSASL CCrypto"))
+let base: [Target] = [
+    .target(
+        name: "Primitives", dependencies: ["CChecksum", "CCrypto"], path: "Sources/Base/Primitives",
+        swiftSettings: strict),
+    .target(
+        name: "Crashes", dependencies: ["Primitives", "CCrash"], path: "Sources/Base/Crashes", swiftSettings: strict),
+    .target(
+        name: "Platform", dependencies: ["Primitives", "Crashes", "CLinux"], path: "Sources/Base/Platform",
+        swiftSettings: strict),
+    .target(
+        name: "EventLoop", dependencies: ["Primitives", "Crashes", "CLinux", "CTLS", "CCrypto"],
+        path: "Sources/Base/EventLoop", swiftSettings: strict),
+    .target(
+        name: "DNS", dependencies: ["Primitives", "EventLoop", "CUnbound"], path: "Sources/Base/DNS",
+        swiftSettings: strict),
+    .target(name: "Compression", dependencies: ["CZlib"], path: "Sources/Base/Compression", swiftSettings: strict),
+    .target(
+        name: "HTTP",
+        dependencies: ["Primitives", "Crashes", "Platform", "EventLoop", "CMicroHTTPD", "CCurl", "Compression"],
+        path: "Sources/Base/HTTP", swiftSettings: strict),
+    .target(
+        name: "SQLiteDatabase", dependencies: ["Primitives", "CSQLite"], path: "Sources/Base/SQLiteDatabase",
+        swiftSettings: strict),
+    .target(
+        name: "Authentication", dependencies: ["Primitives", "CSASL", "CCrypto"], path: "Sources/Base/Authentication",
+        swiftSettings: strict),
+]
 
-let formats = layer(
-    "Formats",
-    part("SMTP", "Primitives CByteScan CCrypto CIDN2"),
-    part("Journal", "Primitives CByteScan"),
-    part("MailEvents", "Primitives Crashes SMTP Journal CCrypto"),
-    part("Tracking", "Primitives SMTP CCrypto"),
-    part("Templates", "Primitives"),
-    part("Contacts", "Primitives SMTP"),
-    part("Feedback", "Primitives SMTP CCrypto"),
-    part("MailAPI", "Primitives SMTP MailEvents Tracking Templates CEmbeddedFiles", exclude: ["openapi.json"]))
+let formats: [Target] = [
+    .target(
+        name: "SMTP", dependencies: ["Primitives", "CByteScan", "CCrypto", "CIDN2"], path: "Sources/Formats/SMTP",
+        swiftSettings: strict),
+    .target(
+        name: "Journal", dependencies: ["Primitives", "CByteScan"], path: "Sources/Formats/Journal",
+        swiftSettings: strict),
+    .target(
+        name: "MailEvents", dependencies: ["Primitives", "Crashes", "SMTP", "Journal", "CCrypto"],
+        path: "Sources/Formats/MailEvents", swiftSettings: strict),
+    .target(
+        name: "Tracking", dependencies: ["Primitives", "SMTP", "CCrypto"], path: "Sources/Formats/Tracking",
+        swiftSettings: strict),
+    .target(name: "Templates", dependencies: ["Primitives"], path: "Sources/Formats/Templates", swiftSettings: strict),
+    .target(
+        name: "Contacts", dependencies: ["Primitives", "SMTP"], path: "Sources/Formats/Contacts", swiftSettings: strict),
+    .target(
+        name: "Feedback", dependencies: ["Primitives", "SMTP", "CCrypto"], path: "Sources/Formats/Feedback",
+        swiftSettings: strict),
+    .target(
+        name: "MailAPI", dependencies: ["Primitives", "SMTP", "MailEvents", "Tracking", "Templates", "CEmbeddedFiles"],
+        path: "Sources/Formats/MailAPI", exclude: ["openapi.json"], swiftSettings: strict),
+]
 
-let queue = layer(
-    "Queue",
-    part("Cluster", "Primitives Journal"),
-    part(
-        "Routing", "Primitives SMTP CReplyTables",
-        exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"]),
-    part("Node", "Primitives Crashes SMTP Journal Cluster Routing CCrypto"),
-    part("ClusterStatus", "Primitives Cluster Node"))
+let queue: [Target] = [
+    .target(
+        name: "Cluster", dependencies: ["Primitives", "Journal"], path: "Sources/Queue/Cluster", swiftSettings: strict),
+    .target(
+        name: "Routing", dependencies: ["Primitives", "SMTP", "CReplyTables"], path: "Sources/Queue/Routing",
+        exclude: ["Replies/reply-rules.tsv", "Replies/reply-words.tsv", "Replies/providers.tsv"], swiftSettings: strict),
+    .target(
+        name: "Node", dependencies: ["Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "CCrypto"],
+        path: "Sources/Queue/Node", swiftSettings: strict),
+    .target(
+        name: "ClusterStatus", dependencies: ["Primitives", "Cluster", "Node"], path: "Sources/Queue/ClusterStatus",
+        swiftSettings: strict),
+]
 
-let simulation = layer(
-    "Simulation",
-    part("Simulator", "Primitives Crashes SMTP Journal Cluster Routing Node ClusterStatus"),
-    program("simulate", "Simulator Cluster Primitives CJemalloc"))
+let simulation: [Target] = [
+    .target(
+        name: "Simulator",
+        dependencies: ["Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "Node", "ClusterStatus"],
+        path: "Sources/Simulation/Simulator", swiftSettings: strict),
+    .executableTarget(
+        name: "simulate", dependencies: ["Simulator", "Cluster", "Primitives", "CJemalloc"],
+        path: "Sources/Simulation/simulate", swiftSettings: strict),
+]
 
-let service = layer(
-    "Service",
-    part("Store", "Primitives Platform SQLiteDatabase"),
-    feature("History", part("MailHistory", "Primitives SMTP Journal Routing Platform SQLiteDatabase Store")),
-    part(
-        "Configuration", "Primitives SMTP Routing Authentication Feedback MailHistory Platform EventLoop DNS HTTP",
-        settings: unoptimised),
-    feature(
-        "Events",
-        part(
-            "EventStore",
-            "Primitives Crashes MailEvents MailHistory Platform EventLoop HTTP SQLiteDatabase Store")),
-    part("Logging", "Primitives SMTP Cluster Node Platform EventLoop Configuration"),
+let service: [Target] = [
+    .target(
+        name: "Store", dependencies: ["Primitives", "Platform", "SQLiteDatabase"], path: "Sources/Service/Store",
+        swiftSettings: strict),
+    .target(
+        name: "MailHistory",
+        dependencies: ["Primitives", "SMTP", "Journal", "Routing", "Platform", "SQLiteDatabase", "Store"],
+        path: "Sources/Service/History/MailHistory", swiftSettings: strict),
+    .target(
+        name: "Configuration",
+        dependencies: [
+            "Primitives", "SMTP", "Routing", "Authentication", "Feedback", "MailHistory", "Platform", "EventLoop",
+            "DNS", "HTTP",
+        ], path: "Sources/Service/Configuration", swiftSettings: unoptimised),
+    .target(
+        name: "EventStore",
+        dependencies: [
+            "Primitives", "Crashes", "MailEvents", "MailHistory", "Platform", "EventLoop", "HTTP", "SQLiteDatabase",
+            "Store",
+        ], path: "Sources/Service/Events/EventStore", swiftSettings: strict),
+    .target(
+        name: "Logging",
+        dependencies: ["Primitives", "SMTP", "Cluster", "Node", "Platform", "EventLoop", "Configuration"],
+        path: "Sources/Service/Logging", swiftSettings: strict),
 
     // Accepting mail. These targets reach the node only through `NodeGateway`: they must not depend on Relay or Admin.
-    part(
-        "Submission",
-        """
-        Primitives Crashes SMTP Journal Cluster Routing Node Authentication Platform EventLoop Configuration Logging
-        Tracking CLinux
-        """),
-    part(
-        "SMTPServer",
-        "Primitives Crashes SMTP Node Authentication Platform EventLoop Configuration Logging Submission Routing"),
-    part(
-        "SendingAPI",
-        """
-        Primitives Crashes SMTP Node MailAPI MailHistory Platform EventLoop HTTP Configuration Logging Submission
-        Journal Tracking Templates MailEvents Store
-        """),
+    .target(
+        name: "Submission",
+        dependencies: [
+            "Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Platform",
+            "EventLoop", "Configuration", "Logging", "Tracking", "CLinux",
+        ], path: "Sources/Service/Submission", swiftSettings: strict),
+    .target(
+        name: "SMTPServer",
+        dependencies: [
+            "Primitives", "Crashes", "SMTP", "Node", "Authentication", "Platform", "EventLoop", "Configuration",
+            "Logging", "Submission", "Routing",
+        ], path: "Sources/Service/SMTPServer", swiftSettings: strict),
+    .target(
+        name: "SendingAPI",
+        dependencies: [
+            "Primitives", "Crashes", "SMTP", "Node", "MailAPI", "MailHistory", "Platform", "EventLoop", "HTTP",
+            "Configuration", "Logging", "Submission", "Journal", "Tracking", "Templates", "MailEvents", "Store",
+        ], path: "Sources/Service/SendingAPI", swiftSettings: strict),
 
-    part(
-        "Relay",
-        """
-        Primitives Crashes SMTP Journal Cluster Routing Node Authentication Feedback MailHistory Platform EventLoop DNS
-        HTTP Configuration Logging Submission SMTPServer SQLiteDatabase Store MailEvents EventStore Tracking CLinux
-        CCrash
-        """),
+    .target(
+        name: "Relay",
+        dependencies: [
+            "Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
+            "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
+            "SMTPServer", "SQLiteDatabase", "Store", "MailEvents", "EventStore", "Tracking", "CLinux", "CCrash",
+        ], path: "Sources/Service/Relay", swiftSettings: strict),
 
     // The features, as services that both HTTP APIs call.
-    part(
-        "NodeServices",
-        """
-        Primitives Crashes Platform EventLoop HTTP SQLiteDatabase SMTP MailAPI Cluster Node Store MailHistory
-        Logging Submission SMTPServer SendingAPI Relay
-        """),
-    part("QueueControl", "Primitives SMTP HTTP SQLiteDatabase MailHistory Cluster Node Submission Relay NodeServices"),
-    feature(
-        "History",
-        part(
-            "History",
-            """
-            Primitives Platform EventLoop HTTP SQLiteDatabase Store SMTP MailHistory EventStore Logging Node Relay
-            NodeServices
-            """
-        )),
-    part(
-        "Campaigns",
-        """
-        Primitives Crashes Platform EventLoop HTTP SQLiteDatabase Journal MailEvents Templates Contacts MailAPI Node
-        Store MailHistory EventStore Submission SendingAPI Relay NodeServices History
-        """),
-    feature(
-        "Events",
-        part(
-            "Events",
-            """
-            Primitives Platform EventLoop HTTP SQLiteDatabase SMTP MailEvents Tracking Feedback Cluster Routing Node
-            MailHistory Configuration EventStore Logging Relay NodeServices History Campaigns
-            """)),
-    part(
-        "Accounts",
-        """
-        Primitives Platform EventLoop DNS HTTP SQLiteDatabase Authentication SMTP MailEvents Templates MailAPI Cluster
-        Routing Node MailHistory Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns
-        Events Store
-        """),
-    part(
-        "Backup",
-        """
-        Primitives Platform EventLoop HTTP SQLiteDatabase SMTP Journal Cluster Routing Node MailHistory Logging
-        Submission Relay NodeServices QueueControl History
-        """),
-    part(
-        "Alerts",
-        """
-        Primitives Platform EventLoop HTTP SMTP MailAPI MailEvents Cluster Node Configuration EventStore Submission
-        NodeServices ClusterStatus
-        """, settings: unoptimised),
-    part(
-        "AdminTypes", "Primitives SMTP Routing Node MailHistory Configuration Relay Backup ClusterStatus",
-        settings: unoptimised),
-    part("SenderDomains", "Primitives EventLoop DNS SMTP Relay AdminTypes", settings: unoptimised),
-    part(
-        "Admin",
-        """
-        CEmbeddedFiles Primitives Crashes Platform EventLoop HTTP SMTP Cluster Routing Node MailHistory
-        Configuration Submission SendingAPI Relay NodeServices QueueControl History Campaigns Events Accounts Backup
-        ClusterStatus Alerts AdminTypes MailAPI EventStore DNS SenderDomains
-        """, exclude: ["Dashboard/Web"]))
+    .target(
+        name: "NodeServices",
+        dependencies: [
+            "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "MailAPI", "Cluster",
+            "Node", "Store", "MailHistory", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
+        ], path: "Sources/Service/NodeServices", swiftSettings: strict),
+    .target(
+        name: "QueueControl",
+        dependencies: [
+            "Primitives", "SMTP", "HTTP", "SQLiteDatabase", "MailHistory", "Cluster", "Node", "Submission", "Relay",
+            "NodeServices",
+        ], path: "Sources/Service/QueueControl", swiftSettings: strict),
+    .target(
+        name: "History",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Store", "SMTP", "MailHistory",
+            "EventStore", "Logging", "Node", "Relay", "NodeServices",
+        ], path: "Sources/Service/History/History", swiftSettings: strict),
+    .target(
+        name: "Campaigns",
+        dependencies: [
+            "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Journal", "MailEvents",
+            "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "EventStore", "Submission",
+            "SendingAPI", "Relay", "NodeServices", "History",
+        ], path: "Sources/Service/Campaigns", swiftSettings: strict),
+    .target(
+        name: "Events",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "MailEvents", "Tracking",
+            "Feedback", "Cluster", "Routing", "Node", "MailHistory", "Configuration", "EventStore", "Logging", "Relay",
+            "NodeServices", "History", "Campaigns",
+        ], path: "Sources/Service/Events/Events", swiftSettings: strict),
+    .target(
+        name: "Accounts",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "DNS", "HTTP", "SQLiteDatabase", "Authentication", "SMTP",
+            "MailEvents", "Templates", "MailAPI", "Cluster", "Routing", "Node", "MailHistory", "Configuration",
+            "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl", "History", "Campaigns", "Events",
+            "Store",
+        ], path: "Sources/Service/Accounts", swiftSettings: strict),
+    .target(
+        name: "Backup",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "Journal", "Cluster", "Routing",
+            "Node", "MailHistory", "Logging", "Submission", "Relay", "NodeServices", "QueueControl", "History",
+        ], path: "Sources/Service/Backup", swiftSettings: strict),
+    .target(
+        name: "Alerts",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "SMTP", "MailAPI", "MailEvents", "Cluster", "Node",
+            "Configuration", "EventStore", "Submission", "NodeServices", "ClusterStatus",
+        ], path: "Sources/Service/Alerts", swiftSettings: unoptimised),
+    .target(
+        name: "AdminTypes",
+        dependencies: [
+            "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Relay", "Backup", "ClusterStatus",
+        ], path: "Sources/Service/AdminTypes", swiftSettings: unoptimised),
+    .target(
+        name: "SenderDomains", dependencies: ["Primitives", "EventLoop", "DNS", "SMTP", "Relay", "AdminTypes"],
+        path: "Sources/Service/SenderDomains", swiftSettings: unoptimised),
+    .target(
+        name: "Admin",
+        dependencies: [
+            "CEmbeddedFiles", "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SMTP", "Cluster", "Routing",
+            "Node", "MailHistory", "Configuration", "Submission", "SendingAPI", "Relay", "NodeServices", "QueueControl",
+            "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes", "MailAPI",
+            "EventStore", "DNS", "SenderDomains",
+        ], path: "Sources/Service/Admin", exclude: ["Dashboard/Web"], swiftSettings: strict),
+]
 
-let programs = layer(
-    "Program",
-    part("PostfixImport", "Primitives SMTP Routing Configuration", settings: unoptimised),
-    part("CommandSupport", "Primitives"),
-    part("ListFiles", "Primitives SMTP Contacts CommandSupport Compression CZip CExpat"),
-    part("LoadGenerator", "Primitives Platform EventLoop CommandSupport CLinux"),
-    part("Sendmail", "Primitives SMTP Platform EventLoop CommandSupport CLinux"),
+let programs: [Target] = [
+    .target(
+        name: "PostfixImport", dependencies: ["Primitives", "SMTP", "Routing", "Configuration"],
+        path: "Sources/Program/PostfixImport", swiftSettings: unoptimised),
+    .target(
+        name: "CommandSupport", dependencies: ["Primitives"], path: "Sources/Program/CommandSupport",
+        swiftSettings: strict),
+    .target(
+        name: "ListFiles",
+        dependencies: ["Primitives", "SMTP", "Contacts", "CommandSupport", "Compression", "CZip", "CExpat"],
+        path: "Sources/Program/ListFiles", swiftSettings: strict),
+    .target(
+        name: "LoadGenerator", dependencies: ["Primitives", "Platform", "EventLoop", "CommandSupport", "CLinux"],
+        path: "Sources/Program/LoadGenerator", swiftSettings: strict),
+    .target(
+        name: "Sendmail", dependencies: ["Primitives", "SMTP", "Platform", "EventLoop", "CommandSupport", "CLinux"],
+        path: "Sources/Program/Sendmail", swiftSettings: strict),
     // Code that loops over bulk data belongs in the targets above.
-    part(
-        "Commands",
-        """
-        Primitives SMTP Journal Cluster Node Routing Authentication Platform EventLoop DNS HTTP Configuration Logging
-        Relay CEmbeddedFiles MailHistory SQLiteDatabase EventStore Submission Templates PostfixImport MailAPI
-        MailEvents Contacts CommandSupport ListFiles LoadGenerator Sendmail CLinux NodeServices QueueControl History
-        Campaigns Events Accounts Backup ClusterStatus Alerts AdminTypes SenderDomains
-        """, settings: unoptimised),
-    program(
-        "baton",
-        """
-        Primitives Platform EventLoop HTTP Configuration Logging SendingAPI Relay Events ClusterStatus Admin
-        CommandSupport Commands CJemalloc
-        """, settings: unoptimised))
+    .target(
+        name: "Commands",
+        dependencies: [
+            "Primitives", "SMTP", "Journal", "Cluster", "Node", "Routing", "Authentication", "Platform", "EventLoop",
+            "DNS", "HTTP", "Configuration", "Logging", "Relay", "CEmbeddedFiles", "MailHistory", "SQLiteDatabase",
+            "EventStore", "Submission", "Templates", "PostfixImport", "MailAPI", "MailEvents", "Contacts",
+            "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "CLinux", "NodeServices", "QueueControl",
+            "History", "Campaigns", "Events", "Accounts", "Backup", "ClusterStatus", "Alerts", "AdminTypes",
+            "SenderDomains",
+        ], path: "Sources/Program/Commands", swiftSettings: unoptimised),
+    .executableTarget(
+        name: "baton",
+        dependencies: [
+            "Primitives", "Platform", "EventLoop", "HTTP", "Configuration", "Logging", "SendingAPI", "Relay", "Events",
+            "ClusterStatus", "Admin", "CommandSupport", "Commands", "CJemalloc",
+        ], path: "Sources/Program/baton", swiftSettings: unoptimised),
+]
 
 let testTargets: [Target] = [
     // The fuzz targets, which `ops/fuzz` runs under libFuzzer and FuzzingTests on the inputs that it found.
     .target(
         name: "Fuzzing",
-        dependencies: names(
-            """
-            MailAPI Configuration Store Node Cluster Journal SMTP Primitives MailHistory Routing MailEvents Tracking
-            Authentication Templates PostfixImport Contacts ListFiles
-            """),
+        dependencies: [
+            "MailAPI", "Configuration", "Store", "Node", "Cluster", "Journal", "SMTP", "Primitives", "MailHistory",
+            "Routing", "MailEvents", "Tracking", "Authentication", "Templates", "PostfixImport", "Contacts",
+            "ListFiles",
+        ],
         path: "Tests/Fuzzing", exclude: ["Corpora", "words.txt"], swiftSettings: strict),
     .target(name: "TestSupport", path: "Tests/TestSupport", swiftSettings: unoptimised),
-    tests("FuzzingTests", "Fuzzing Primitives"),
-    tests("PrimitivesTests", "Primitives"),
-    tests("SMTPTests", "SMTP Primitives"),
-    tests("JournalTests", "Journal Primitives"),
-    tests("ClusterTests", "Cluster Journal Primitives"),
+    .testTarget(name: "FuzzingTests", dependencies: ["Fuzzing", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(name: "PrimitivesTests", dependencies: ["Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(name: "SMTPTests", dependencies: ["SMTP", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(name: "JournalTests", dependencies: ["Journal", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "ClusterTests", dependencies: ["Cluster", "Journal", "Primitives", "TestSupport"], swiftSettings: testing),
     // The tests read the replies from files: as arrays in the code they took half a minute to compile.
-    tests(
-        "RoutingTests", "Routing SMTP Primitives",
-        exclude: ["replies", "more-replies", "fresh-replies", "written-replies"].map { "Replies/\($0).tsv" }),
-    tests("NodeTests", "Crashes Node ClusterStatus Routing Cluster Journal SMTP Primitives"),
-    tests("SimulatorTests", "Simulator Node ClusterStatus Primitives"),
-    tests("AuthenticationTests", "Authentication Primitives"),
-    tests("MailAPITests", "MailAPI Primitives", exclude: ["Samples"]),
-    tests("PostfixImportTests", "PostfixImport Routing Primitives"),
-    tests("ContactsTests", "Contacts Primitives"),
-    tests("TrackingTests", "Tracking SMTP Primitives"),
-    tests("MailEventsTests", "MailEvents Primitives"),
-    tests("MailHistoryTests", "MailHistory Journal Routing Primitives"),
-    tests("StoreTests", "Store SQLiteDatabase Primitives"),
-    tests("FeedbackTests", "Feedback SMTP Primitives"),
-    tests("EventLoopTests", "EventLoop Primitives CLinux"),
-    tests("DNSTests", "DNS EventLoop Primitives"),
-    tests("RelayTests", "Relay"),
-    tests("HTTPTests", "HTTP Primitives"),
-    tests(
-        "AdminTests",
-        """
-        Crashes Cluster Feedback Relay Node EventLoop Primitives NodeServices QueueControl Events ClusterStatus
-        Alerts AdminTypes Admin MailHistory
-        """),
-    tests(
-        "BatonTests",
-        """
-        baton Commands CommandSupport ListFiles LoadGenerator Sendmail DNS EventLoop HTTP Relay SMTP Primitives
-        QueueControl Backup ClusterStatus AdminTypes Admin SenderDomains Feedback
-        """),
+    .testTarget(
+        name: "RoutingTests", dependencies: ["Routing", "SMTP", "Primitives", "TestSupport"],
+        exclude: ["replies", "more-replies", "fresh-replies", "written-replies"].map { "Replies/\($0).tsv" },
+        swiftSettings: testing),
+    .testTarget(
+        name: "NodeTests",
+        dependencies: [
+            "Crashes", "Node", "ClusterStatus", "Routing", "Cluster", "Journal", "SMTP", "Primitives", "TestSupport",
+        ], swiftSettings: testing),
+    .testTarget(
+        name: "SimulatorTests", dependencies: ["Simulator", "Node", "ClusterStatus", "Primitives", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "AuthenticationTests", dependencies: ["Authentication", "Primitives", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "MailAPITests", dependencies: ["MailAPI", "Primitives", "TestSupport"], exclude: ["Samples"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "PostfixImportTests", dependencies: ["PostfixImport", "Routing", "Primitives", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "ContactsTests", dependencies: ["Contacts", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "TrackingTests", dependencies: ["Tracking", "SMTP", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "MailEventsTests", dependencies: ["MailEvents", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "MailHistoryTests", dependencies: ["MailHistory", "Journal", "Routing", "Primitives", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "StoreTests", dependencies: ["Store", "SQLiteDatabase", "Primitives", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "FeedbackTests", dependencies: ["Feedback", "SMTP", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "EventLoopTests", dependencies: ["EventLoop", "Primitives", "CLinux", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "DNSTests", dependencies: ["DNS", "EventLoop", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(name: "RelayTests", dependencies: ["Relay", "TestSupport"], swiftSettings: testing),
+    .testTarget(name: "HTTPTests", dependencies: ["HTTP", "Primitives", "TestSupport"], swiftSettings: testing),
+    .testTarget(
+        name: "AdminTests",
+        dependencies: [
+            "Crashes", "Cluster", "Feedback", "Relay", "Node", "EventLoop", "Primitives", "NodeServices",
+            "QueueControl", "Events", "ClusterStatus", "Alerts", "AdminTypes", "Admin", "MailHistory", "TestSupport",
+        ], swiftSettings: testing),
+    .testTarget(
+        name: "BatonTests",
+        dependencies: [
+            "baton", "Commands", "CommandSupport", "ListFiles", "LoadGenerator", "Sendmail", "DNS", "EventLoop", "HTTP",
+            "Relay", "SMTP", "Primitives", "QueueControl", "Backup", "ClusterStatus", "AdminTypes", "Admin",
+            "SenderDomains", "Feedback", "TestSupport",
+        ], swiftSettings: testing),
 ]
 
 // SwiftPM links all test targets into one program. `ops/test` names those it runs, so that the others are not built.

@@ -64,6 +64,28 @@ struct UpgradeTests {
         #expect(simulation.violation == nil)
     }
 
+    @Test("a cluster finalizes itself to version 3 only when every node is up, upgraded, and allows it")
+    func automatic() {
+        let simulation = simulation()
+        func expect(_ versions: [UInt32?], sourceLocation: SourceLocation = #_sourceLocation) {
+            simulation.run(for: .seconds(8))
+            #expect(simulation.activeVersions == versions && simulation.violation == nil, sourceLocation: sourceLocation)
+        }
+        for node in 0..<2 { simulation.install(Simulation.newer, on: node, mayFinalizeItself: true) }
+        for build in [Simulation.previous, Simulation.newer] {
+            simulation.install(build, on: 2)
+            expect([1, 1, 1])
+        }
+        simulation.kill(0)
+        expect([nil, 1, 1])
+        simulation.install(Simulation.newer, on: 2, mayFinalizeItself: true)
+        expect([nil, 1, 1])
+        simulation.start(0)
+        expect([3, 3, 3])
+        simulation.install(Simulation.previous, on: 1)
+        expect([3, 3, 3])
+    }
+
     @Test("finalizing costs no node its journals")
     func quietly() throws {
         let simulation = simulation()

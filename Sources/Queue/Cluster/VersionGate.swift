@@ -13,6 +13,8 @@ package struct VersionGate: Hashable, Sendable {
     package static let readable: ClosedRange<UInt32> = 1...4
     /// The oldest release that this build accepts as a peer, and the highest cluster version of that release.
     package static let oldestPeer: (release: String, version: UInt32) = ("0.3.0", 3)
+    /// The version to which an existing cluster finalizes itself, so that the next release can drop the lower ones.
+    package static let automatic = oldestPeer.version
     /// The command that error messages suggest when a feature needs a higher cluster version than the active one.
     package static let finalizeCommand = "baton cluster finalize \(readable.upperBound)"
 
@@ -22,21 +24,26 @@ package struct VersionGate: Hashable, Sendable {
     /// True if this disk was created empty, and so were the disks of all peers that it has met. Such a new cluster chooses its
     /// first version without `baton cluster finalize`. The flag is cleared when that version becomes active.
     package var isNewCluster: Bool
+    /// Whether this disk may be finalized to `automatic` without an operator, because that rules out no downgrade.
+    package let mayFinalizeItself: Bool
 
     /// - Parameter marked: The version stored on the disk. It counts as active, as peers may have activated it meanwhile.
     package init(
         readable: ClosedRange<UInt32> = VersionGate.readable, marked: UInt32 = VersionGate.readable.lowerBound,
-        isNewCluster: Bool = false
+        isNewCluster: Bool = false, mayFinalizeItself: Bool = false
     ) {
         precondition(readable.contains(marked), "a disk that this build does not start on")
         self.readable = readable
         self.marked = marked
         active = marked
         self.isNewCluster = isNewCluster
+        self.mayFinalizeItself = mayFinalizeItself
     }
 
     /// Whether the formats that `version` introduced may be written now.
     package func mayWrite(_ version: UInt32) -> Bool { version <= active }
+
+    package var wantsAutomaticVersion: Bool { mayFinalizeItself && !isNewCluster && active < VersionGate.automatic }
 
     /// The range for `Hello`: from the active version to the newest that this build can read.
     package var spoken: ClosedRange<UInt32> { active...readable.upperBound }

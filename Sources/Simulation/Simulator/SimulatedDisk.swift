@@ -69,6 +69,7 @@ final class SimulatedDisk {
     /// The cluster version that the disk is marked with. Builds that cannot read it do not start.
     var version = VersionGate.readable.lowerBound
     var isNewCluster = false
+    var mayFinalizeItself = false
     private(set) var setAside: Set<JournalID> = []
     private(set) var queue: [Operation] = []
     private(set) var round: [Operation]?

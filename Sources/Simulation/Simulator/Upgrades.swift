@@ -131,7 +131,8 @@ extension Simulation {
 /// Support for scripted scenarios.
 extension Simulation {
     /// Kills the node's process, and restarts it with this build.
-    package func install(_ build: ClosedRange<UInt32>, on node: Int) {
+    package func install(_ build: ClosedRange<UInt32>, on node: Int, mayFinalizeItself: Bool = false) {
+        machines[node].disk.mayFinalizeItself = mayFinalizeItself
         machines[node].build = build
         totals.upgrades += 1
         die(machines[node], losing: .nothing)

@@ -39,6 +39,7 @@ struct UpgradeAnswer: Codable, Equatable {
             "version", .pass,
             old.isEmpty ? "all nodes run \(version)" : "\(version) would replace the version on \(listed(old))")
         examineProtocols(of: status.nodes, readable: readable)
+        announceFinalizing(of: status.nodes)
         if status.nodes.count == 1 {
             addFinding("copies", .warn, "this is a single node: clients get 421 while it restarts, and try again later")
         } else if let missing = WaitGoal.canLoseOne.missing(status) {
@@ -46,6 +47,18 @@ struct UpgradeAnswer: Codable, Equatable {
         } else {
             addFinding("copies", .pass, "any one node can be stopped; begin with baton drain, as upgrades.md describes")
         }
+    }
+
+    private mutating func announceFinalizing(of nodes: [StatusAnswer.NodeAnswer]) {
+        let ranges = nodes.compactMap { VersionGate.announced($0.protocols) }
+        guard !ranges.contains(where: VersionGate.isTooOld),
+            ranges.contains(where: { $0.lowerBound < VersionGate.automatic && $0.upperBound == VersionGate.oldestPeer.version })
+        else { return }
+        addFinding(
+            "finalize", .warn,
+            "once all nodes are upgraded and up, the cluster finalizes itself to version \(VersionGate.automatic). That turns on "
+                + "resending, holds on senders and alerts. You can then return to \(VersionGate.oldestPeer.release), but to no "
+                + "earlier release")
     }
 
     private mutating func examineProtocols(of nodes: [StatusAnswer.NodeAnswer], readable: ClosedRange<UInt32>) {

@@ -64,9 +64,11 @@ extension Node {
 
     static let versionsKey = "protocols"
     private static let newClusterKey = "new-cluster"
+    private static let automaticKey = "may-finalize"
 
     mutating func announceVersions() {
         cluster.describe(Node.newClusterKey, isNewCluster ? [1] : [])
+        if shared.versions.wantsAutomaticVersion { cluster.describe(Node.automaticKey, [1]) }
         cluster.describe(Node.versionsKey, Array(shared.versions.announced.utf8))
     }
 
@@ -97,11 +99,24 @@ extension Node {
 
     // MARK: Adopting a version
 
+    /// Finalizes `VersionGate.automatic` once every member is up, and has announced that its disk allows it.
+    private mutating func finalizeAutomatically(_ now: Now, _ effects: inout [NodeEffect]) {
+        guard shared.versions.wantsAutomaticVersion, storage.recovery.isOver, finalizedVersion(now) < VersionGate.automatic else { return }
+        let (others, live) = (currentDisks(now).values, cluster.live(at: now.instant))
+        guard others.count + 1 >= max(configuration.listedNodes, configuration.replicas),
+            others.allSatisfy({ live.contains($0) && says(Node.automaticKey, of: $0) == [1] })
+        else { return }
+        let write = RecordWrite(key: RecordKey.version(VersionGate.automatic), value: Array(Node.ownName.utf8))
+        // If the records are full, status reports `records-full`.
+        if (try? shared.records.set([write], at: now.wall)) != nil { recordsChanged(now, &effects) }
+    }
+
     /// Takes the next step towards a finalized version: marks the disk, or activates the version. Called on each heartbeat, and
     /// when the cluster records, the disk's mark or a peer's version change.
     mutating func followVersion(_ now: Now, _ effects: inout [NodeEffect]) {
         guard shared.versions.active < shared.versions.readable.upperBound else { return }
         noticeExistingCluster(&effects)
+        finalizeAutomatically(now, &effects)
         // Prefer a version that a peer already writes: a higher one would have to wait until all nodes have marked their disks.
         let heard = shared.versionChange.heard
         let finalized =

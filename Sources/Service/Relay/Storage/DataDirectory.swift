@@ -20,7 +20,7 @@ package struct DataDirectoryError: Error, Hashable, Sendable, CustomStringConver
 /// A node's data directory: its identity and its files. It stays locked as long as this object exists.
 ///
 ///     node.json               the cluster's and node's names, the disk id, the format
-///     incarnation             the highest start time used so far
+///     incarnation             the highest start time used so far (`LastStart`)
 ///     lock                    flock: one process at a time
 ///     reserve                 preallocated space that is released when the disk is full (`Reserve`)
 ///     ledger                  each journal's promise, and tombstones (`Ledger`)
@@ -96,9 +96,10 @@ package final class DataDirectory: Sendable {
                 "data directory \(path) has format \(identity.format), but this version "
                     + "supports only up to \(newest); start the newer version again")
         }
+        let lastStart = try LastStart(in: path)
         versions = VersionGate(
             readable: readable, marked: UInt32(max(identity.format, DataDirectory.format) - 1),
-            isNewCluster: identity.newCluster == true)
+            isNewCluster: identity.newCluster == true, mayFinalizeItself: lastStart.mayFinalizeItself)
         for (what, has, wants) in [("cluster", identity.cluster, cluster), ("node", identity.node, node)]
         where has != wants {
             throw DataDirectoryError(
@@ -116,7 +117,8 @@ package final class DataDirectory: Sendable {
         }
         for folder in ["/journals", "/history"] { try makeDirectory(path + folder) }
         try DataDirectory.complete(&identity, in: path)
-        (incarnation, previousIncarnation) = try DataDirectory.nextIncarnation(in: path)
+        previousIncarnation = lastStart.incarnation
+        incarnation = try lastStart.storeNext()
     }
 
     /// Falls back to read-only, so that a node on a read-only file system can still start and report the problem.
@@ -155,26 +157,6 @@ package final class DataDirectory: Sendable {
             // A full disk is not broken: the node runs, and rejects mail until there is space.
             return error.isDiskFull ? nil : error
         }
-    }
-
-    private static func nextIncarnation(in path: String) throws -> (next: UInt64, last: UInt64) {
-        let stored = try readFile(path + "/incarnation") ?? []
-        // Read as signed, so that a damaged number cannot overflow below.
-        let last = UInt64(clamping: Int64(String(decoding: stored.prefix { $0 != 0x0a }, as: UTF8.self)) ?? 0)
-        let next = max(last + 1, UInt64(max(0, Clock.wall().milliseconds)))
-        let bytes = Array("\(next)\n".utf8)
-        do throws(FileError) {
-            try writeFile("incarnation", in: path, bytes)
-        } catch {
-            guard error.isDiskFull else { throw error }
-            // A full disk must not keep a node from draining, so overwrite the file in place, which needs no space.
-            if !stored.isEmpty {
-                let file = try OpenFile(path + "/incarnation", .readWrite)
-                try file.write(bytes[...], at: 0)
-                try file.synchronize()
-            }
-        }
-        return (next, last)
     }
 
     private static func format(of version: UInt32) -> Int { Int(version) + 1 }
@@ -255,7 +237,7 @@ package final class DataDirectory: Sendable {
     }
 
     /// Nil if the file is damaged.
-    func loadProgress() throws(FileError) -> DiskProgress? {
+    static func loadProgress(in path: String) throws(FileError) -> DiskProgress? {
         guard let bytes = try readFile(path + "/" + DataDirectory.progressName) else { return DiskProgress() }
         guard var reader = Checksummed.open(bytes, magic: DataDirectory.progressMagic) else { return nil }
         return try? DiskProgress(from: &reader)

@@ -48,7 +48,7 @@ struct JournalRecovery {
     }
 
     private func recoverProgress(into node: inout Node) throws {
-        let stored = try directory.loadProgress()
+        let stored = try DataDirectory.loadProgress(in: directory.path)
         if stored == nil { warn("the file \(DataDirectory.progressName) is damaged, and is written again") }
         node.recover(
             progress: stored ?? DiskProgress(), previousIncarnation: directory.previousIncarnation, at: Clock.now())

@@ -65,7 +65,7 @@ def questions():
         equal(known["unsubscribed"], 2, "opt-outs despite --all-agreed")
 
         terminal = Running(stage, *IMPORTS[0], path, "--config", service.node.path)
-        for prompt, answer in ("numbers:", "9"), ("numbers:", "1"), ("Which?", "2"), ("Which?", "3"):
+        for prompt, answer in ("choices:", "9"), ("choices:", "1"), ("Which?", "2"), ("Which?", "3"):
             terminal.answer(prompt, answer)
         terminal.finish(0)
         equal(origins(service), {BOB: "never-subscribed"}, "on a terminal")
@@ -77,6 +77,35 @@ def questions():
         equal(origins(service, "old"), {}, "unsubscribes from a file of contacts")
         fails(service, "as @example.org", "suppressions", "add", "*@example.org")
         fails(service, "a pattern", *IMPORTS[1], "-", stdin="*@example.org\n")
+
+
+def misleading_columns():
+    """An order's status, a heading in two rows, a note and a menu of numbers do not reverse anybody's consent"""
+    with Stage() as stage:
+        service = Service(stage, tracking=False).start()
+        orders = f"Email,Status,Newsletter\n{ANN},cancelled,yes\n{BOB},completed,no\n"
+        notes = f"Email,Notes\n{ANN},prefers the weekly email\n{BOB},no emails please\n"
+        for text in orders, notes, f"Email,How may we contact you?\n{ANN},Email\n{BOB},Post\n":
+            fails(service, "questions are open", *IMPORTS[0], "-", stdin=text)
+        for name, text, *options in (
+            ("agreed", orders, "--all-agreed"), ("named", orders, "--consent", "Newsletter=yes"),
+            ("notes", notes, "--consent", "Notes=!no emails please"),
+            ("merged", f"Contact,Opted out of\nEmail,Newsletter\n{ANN},\n{BOB},x\n"),
+        ):
+            load(service, text, *options, name=name)
+            equal(list(origins(service, name)), [BOB], name)
+        equal(load(service, notes.replace("no emails", "by email"), "--dry-run")["added"], 2, "with harmless notes")
+
+        path = write_file(stage, "bookings.csv", orders.replace("completed", "confirmed"))
+        terminal = Running(stage, *IMPORTS[0], path, "--config", service.node.path)
+        terminal.answer("despite their opt-in?", "n")
+        terminal.finish(1)
+        path = write_file(stage, "bits.csv", f"Email,Stay in touch?\n{BOB},0\n{ANN},1\n")
+        terminal = Running(stage, *IMPORTS[0], path, "--config", service.node.path)
+        terminal.answer("choices:", "1")
+        terminal.answer("choices:", "b")
+        terminal.finish(0)
+        equal(list(origins(service)), [BOB], "on a terminal")
 
 
 @declare(needs="openpyxl")
@@ -135,6 +164,8 @@ def other_lists():
         load(service, f"Email,Newsletter\n{ANN},no\n", name="offers")
         said = command(service.node, *IMPORTS[0], "-", stdin=text).stderr
         check("warning: 1 of the contacts unsubscribed" in said, said)
+        said = command(service.node, *IMPORTS[0], "-", "--exclude-unsubscribed", stdin=text).stderr
+        check("already has 1 of those left out" in said, said)
         load(service, text, "--exclude-unsubscribed", name="march")
         equal([row["email"] for row in exported(service, "march")], [ANN], "the contacts without them")
         service.run("template", "add", "t", "--subject", "News", "--text", "-", stdin="News")
@@ -148,4 +179,4 @@ def other_lists():
 
 
 if __name__ == "__main__":
-    main(questions, containers, libreoffice, other_lists)
+    main(questions, misleading_columns, containers, libreoffice, other_lists)

@@ -186,7 +186,10 @@ struct ColumnLayout {
         var suspects: [Int] = []
         for (index, column) in columns.enumerated() where column.isOpen {
             let advice = "if it marks an opt-out, add \(ImportOption.column(column.reference, "opt-out"))"
-            if column.survey.mayExpressConsent(beside: known) {
+            // Without a consent column, a team keeps its opt-outs as notes.
+            let hasNotes =
+                content == .contacts && known.isEmpty && column.survey.sample.contains(where: FormAnswers.refusesMail)
+            if hasNotes || column.survey.mayExpressConsent(beside: known) {
                 if !options.declaresConsent { suspects.append(index) }
                 guard column.survey.heading.suggestsEnding else { continue }
                 columns[index].warnings.append("\(column.heading) is not read as consent; \(advice)")

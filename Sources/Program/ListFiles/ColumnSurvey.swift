@@ -34,7 +34,11 @@ struct ColumnSurvey {
     /// The values to show in a question: first those that suggest an opt-out, then the most frequent.
     var typicalValues: [String] {
         let ranks = sample.map {
-            (value: $0, rank: Heading(String($0.prefix(200))).suggestsEnding ? .max : counts[$0] ?? 0)
+            (
+                value: $0,
+                rank: Heading(String($0.prefix(200))).suggestsEnding || FormAnswers.refusesMail($0)
+                    ? .max : counts[$0] ?? 0
+            )
         }
         return ranks.sorted { $0.rank > $1.rank }.prefix(12).map(\.value) + (blank > 0 ? [""] : [])
     }

@@ -7,6 +7,9 @@ struct FormAnswers {
     private static let interrogatives: Words =
         "how what which where when who why wie was welche wo woher comment quel quelle"
 
+    private static let mail: Words = "email emails mails mailing mailings newsletter newsletters"
+    private static let removals: Words = "no remove stop"
+
     private let heading: Heading
     private let answers: [(words: [String], count: Int)]
     private let hasBlanks: Bool
@@ -14,10 +17,11 @@ struct FormAnswers {
     init(_ counts: [String: Int], hasBlanks: Bool, under heading: Heading) {
         self.heading = heading
         self.hasBlanks = hasBlanks
-        answers = counts.map { ($0.prefix(300).lowercased().split { !$0.isLetter }.map(String.init), $1) }
+        answers = counts.map { (Self.words(of: $0), $1) }
     }
 
     var areLikely: Bool {
+        if isChoiceOfChannel { return true }
         // A word such as "name" explains a short heading, but not a sentence.
         if heading.words.count <= 3, heading.isHarmless { return false }
         let (yes, no) = (cells(startingWith: .yes), cells(startingWith: .no))
@@ -28,6 +32,27 @@ struct FormAnswers {
         let isRefusal = answers.contains { $0.words.count == 1 && ["no", "never"].contains($0.words[0]) }
         return isChoice && (asksYesOrNo || isSpoken || isRefusal || yes > 0 || hasOpposites)
             || no > 0 && (isSpoken || asksYesOrNo)
+    }
+
+    /// Whether the text is a note such as "please remove from mailing list".
+    static func refusesMail(_ text: String) -> Bool {
+        guard !text.contains(where: "@/".contains) else { return false }
+        let words = words(of: text)
+        return words.indices.filter { mail.has(words[$0]) }.contains {
+            words[..<$0].suffix(3).contains { negations.has($0) || removals.has($0) }
+        }
+    }
+
+    private static func words(of text: String) -> [String] {
+        text.prefix(300).lowercased().split { !$0.isLetter }.map(String.init)
+    }
+
+    /// Such as "How may we contact you?", with the answers "Email" and "Post".
+    private var isChoiceOfChannel: Bool {
+        guard heading.words.contains("contact"), answers.count > 1,
+            answers.contains(where: { $0.words.contains("email") })
+        else { return false }
+        return heading.words.contains("we") || answers.contains { $0.words.contains("only") || $0.words == ["none"] }
     }
 
     private func cells(startingWith words: Words) -> Int {

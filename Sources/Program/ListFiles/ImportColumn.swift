@@ -50,8 +50,29 @@ struct ImportColumn {
 
     mutating func adaptRule(to options: ImportOptions, isAlone: Bool) {
         rule?.adapt(to: survey.sample, meanings: options.meanings, isAlone: isAlone)
+        if options.declaresConsent, given == nil, isStatusOfSomethingElse {
+            (rule, given) = (nil, .text)
+            warnings.append("\(heading) is not read as consent, because --consent does not name it")
+        }
         if options.declaresConsent { rule?.settle(hasEverybodyAgreed: options.hasEverybodyAgreed) }
         for value in survey.sample + [""] { known[value] = rule?.consent(value) }
+    }
+
+    /// Such as an order's: beside "completed", the value "cancelled" is no opt-out.
+    private var isStatusOfSomethingElse: Bool {
+        guard let rule, rule.kind == .status else { return false }
+        let words = survey.sample.map(ConsentRule.word)
+        let isAboutMail = [Words.subscribed, .unsubscribed, .neverSubscribed].contains { $0.hasAny(of: words) }
+        return !isAboutMail && survey.sample.contains { $0 != heading && rule.consent($0) == nil }
+    }
+
+    /// Whether the cell excludes its contact by a word that could also be about a booking, or about partners' offers.
+    func excludesWeakly(_ cell: String) -> Bool {
+        guard given == nil, let rule, rule.declared == nil, let consent = consent(cell), consent > .subscribed else {
+            return false
+        }
+        let word = ConsentRule.word(cell)
+        return rule.kind == .optIn || Words.ended.has(word) || Words.pending.has(word)
     }
 
     /// Decides how dates and numbers are read, or returns the question that would.

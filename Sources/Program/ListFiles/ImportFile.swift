@@ -51,6 +51,8 @@ package struct ImportFile {
     /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
     private var returned = 0
     private var conflicts: [Int] = []
+    /// For each column, the number of rows that it excludes although another column has their opt-in.
+    private var overruled: [Int: Int] = [:]
 
     package init(_ sheets: [Sheet], of content: Content, _ options: ImportOptions) throws {
         let names = sheets.prefix(50).map(\.name).joined(separator: ", ")
@@ -117,7 +119,7 @@ package struct ImportFile {
                 text: "expected a header with a column named address or email, or one address per line; "
                     + "columns must be separated by commas, semicolons, tabs or |")
         }
-        var surveys = (table.header == nil ? ["address"] : table.headings).enumerated().map {
+        var surveys = (table.header == nil ? ["address"] : table.qualifiedHeadings).enumerated().map {
             ColumnSurvey($1.isEmpty ? "column_\($0 + 1)" : $1)
         }
         // A line of text is a section's title if an address follows it; otherwise it is a footer.
@@ -175,8 +177,15 @@ package struct ImportFile {
                 "rows that count as unsubscribed, although they may have subscribed again: \(grouped(conflicts.count)), first in line \(line)"
             )
         }
+        for (index, count) in overruled.sorted(by: <) {
+            warnings.append(
+                "\(columns[index].heading) excludes \(counted(count, "row")) with an opt-in in another column; "
+                    + "if it is not about this mail, add \(ImportOption.column(columns[index].reference, "text"))")
+        }
         return warnings + columns.flatMap(\.warnings)
     }
+
+    package var hasDisagreeingColumns: Bool { !overruled.isEmpty }
 
     /// Whether nothing in the file says that its people have opted out, so that it may be a file of contacts.
     package var lacksOptOuts: Bool { optOutTitle == nil && !has(.origin) && columns.allSatisfy { $0.rule == nil } }
@@ -215,6 +224,11 @@ package struct ImportFile {
             // A row without an address, such as a total, is skipped later.
             guard isComplete(row), row.fields[address].contains(bytes: "@") else { return }
             for index in indices { columns[index].count(row.fields[index], line: row.line) }
+            if indices.count > 1, indices.contains(where: { columns[$0].consent(row.fields[$0]) == .subscribed }) {
+                for index in indices where columns[index].excludesWeakly(row.fields[index]) {
+                    overruled[index, default: 0] += 1
+                }
+            }
             let signs = indices.compactMap { signsOfReturn(after: $0, in: row.fields) }
             if signs.contains(1) { conflicts.append(row.line) } else if signs.contains(2) { returned += 1 }
         }
@@ -268,6 +282,20 @@ package struct ImportFile {
             row.defect = "expected an address, got \"\(row.address.prefix(100))\""
         }
         return row
+    }
+}
+
+extension SeparatedTable {
+    /// A merged cell above the header can reverse its meaning, as "Opted out of" does above "Newsletter".
+    fileprivate var qualifiedHeadings: [String] {
+        guard let above = titles.last, above.line + 1 == header?.line else { return headings }
+        return headings.enumerated().map { index, heading in
+            guard ConsentRule(Heading(heading))?.kind == .optIn,
+                let group = above.fields.prefix(index + 1).dropFirst().last(where: { !$0.isEmpty }),
+                Heading(group).suggestsEnding
+            else { return heading }
+            return "\(group) \(heading)"
+        }
     }
 }
 

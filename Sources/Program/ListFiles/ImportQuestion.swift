@@ -47,13 +47,14 @@ package struct OpenQuestions: Error {
             asksForConsent = true
             let (condition, others) =
                 content == .contacts
-                ? ("everybody agreed", [ImportOption("all-agreed")])
+                ? ("everybody agreed, or this is not about consent", [ImportOption("all-agreed")])
                 : ("this is not about consent", columns.map { .column($0, "ignore") })
             lines.append("If \(condition), instead add \((others + options).line)")
         }
         guard asksForConsent else { return lines }
         return lines + [
             "VALUES are those of the people who want mail, with | between them: nothing for an empty cell, * for any text.",
+            "To name the values of those who do not want mail, begin with !.",
             "Give --consent for each of these columns that is about consent.",
         ]
     }

@@ -115,7 +115,7 @@ struct ImportFileTests {
             let chosen =
                 [("Who", "a@example.net", "b@example.net"), columns[round % 6]]
                 + (0..<5).compactMap { _ in columns.randomElement(using: &random) }
-                + (0..<(round % 10 == 0 ? 110 : 0)).map { ("P\($0)", "a", "b") }
+                + (0..<(round % 10 == 0 ? 110 : 1)).map { ("P\($0)", "a", "b") }
             let bytes = Array(
                 [chosen.map(\.0), chosen.map(\.1), chosen.map(\.2)].map { $0.joined(separator: ";") }.joined(
                     separator: "\n"

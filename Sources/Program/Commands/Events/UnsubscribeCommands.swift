@@ -8,7 +8,7 @@ internal import Primitives
 private typealias Entry = UnsubscribesAnswer.Entry
 
 private let scopeOptions = [
-    OptionSpec("user", "NAME", "the API key or SMTP user that sends the list; '' for clients without a login"),
+    OptionSpec("user", "NAME", "the API key or SMTP user of the list; '' for clients without a login"),
     OptionSpec("list", "NAME", "the list; '*' stands for all lists of the user"),
 ]
 private let filterOptions = scopeOptions + [OptionSpec("match", "TEXT", "only addresses that contain this text")]

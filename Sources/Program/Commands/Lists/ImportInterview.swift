@@ -26,7 +26,7 @@ enum ImportInterview {
 
     private static func askConsent(_ column: String, _ values: [String]) throws(CommandFailure) -> [ImportOption] {
         let labels = values.map { $0.isEmpty ? "(empty)" : $0 } + ["(any text)", "(the column is not about consent)"]
-        let chosen = try choose("Which values mean that someone wants mail? One or more numbers:", labels) {
+        let chosen = try choose("Which values mean that someone wants mail? One or more choices:", labels) {
             $0.count == 1 || !$0.contains(labels.count - 1)
         }
         guard chosen != [labels.count - 1] else { return [.column(column, "text")] }
@@ -40,10 +40,15 @@ enum ImportInterview {
     private static func choose(_ prompt: String, _ labels: [String], isValid: ([Int]) -> Bool) throws(CommandFailure)
         -> [Int]
     {
-        for (number, label) in zip(1..., labels) { Output.error("  \(number)  \(printable(cut(label, 200)))") }
+        // In a menu of the values 0 and 1, the answer 1 would otherwise choose the 0.
+        let letters = "abcdefghijklmnopqrstuvwxyz".map(String.init)
+        let needsLetters = labels.count <= letters.count && labels.contains { Double($0) != nil }
+        let keys = labels.indices.map { needsLetters ? letters[$0] : String($0 + 1) }
+        for (key, label) in zip(keys, labels) { Output.error("  \(key)  \(printable(cut(label, 200)))") }
         while true {
-            let indices = try read(prompt).split { $0 == " " || $0 == "," }.map { Int(UInt16($0) ?? 0) - 1 }
-            if !indices.isEmpty, indices.allSatisfy(labels.indices.contains), isValid(indices) { return indices }
+            let words = try read(prompt).split { $0 == " " || $0 == "," }
+            let indices = words.compactMap { keys.firstIndex(of: $0.lowercased()) }
+            if !indices.isEmpty, indices.count == words.count, isValid(indices) { return indices }
         }
     }
 

@@ -105,13 +105,19 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
                 "nobody in this file would get mail; record that for \(counted(table.rows.count, "contact"))?")
         else { return 1 }
     }
+    if mayAsk, file.hasDisagreeingColumns, !Output.confirmChange("exclude those rows despite their opt-in?") {
+        return 1
+    }
     let others = try unsubscribedElsewhere(among: table, list: words[0], key: key, client)
     var isExcluding = arguments.has("exclude-unsubscribed")
     if !isExcluding, !others.isEmpty {
         ImportFile.warn(ContactsChange.warning(unsubscribedElsewhere: others.count, key: key))
         isExcluding = mayAsk && Output.confirm("leave them out?")
     }
-    if isExcluding { table.leaveOut(others) }
+    if isExcluding, !others.isEmpty {
+        table.leaveOut(others)
+        if exists { try warn(ofRemaining: others, in: words[0], key: key, client) }
+    }
     change.unsubscribedElsewhere = others.count
     change.leftOut = isExcluding ? others.count : 0
     (change.key, change.refused) = (key, table.refused.map { .init(line: $0.line, text: $0.text) })
@@ -122,6 +128,17 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
         Output.line("attributes: " + table.attributes.joined(separator: ", "))
     }
     return status
+}
+
+/// An import never removes a contact.
+private func warn(ofRemaining ids: Set<String>, in list: String, key: String, _ client: AdminClient) throws {
+    var count = 0
+    try forEachContact(of: list, key: key, client) {
+        if ids.contains(Contact.id(of: $0.email, key: key)) { count += 1 }
+    }
+    guard count > 0 else { return }
+    ImportFile.warn(
+        "the list already has \(grouped(count)) of those left out; to skip them, send with --exclude-unsubscribed too")
 }
 
 /// The ids of the contacts who would get this list's mail, although they have left another list of its key.

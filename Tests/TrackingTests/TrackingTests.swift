@@ -47,6 +47,8 @@ struct TrackingTests {
             "<span class=preview>Sale&zwnj;&nbsp;&#847; &shy;</span><p>&nbsp;</p><p>5&nbsp;kg a&zwnj;b",
             "Sale\n\n5\u{a0}kg a\u{200c}b"
         ),
+        ("9<sup>99</sup> on the 1<sup>st</sup>", "9^99 on the 1st"),
+        ("<ol start=3><li>a<ul><li>b</ul><li>c</ol>", "3. a\n\n- b\n\n4. c"),
         ("<div style='max-height:0;overflow:hidden'>Sale</div>Text", "Text"), ("<p hidden>Sale<p>Text", "Sale\n\nText"),
     ])
     func derivedTextIsWhatAReaderSees(html: String, text: String) { #expect(HTMLText(Array(html.utf8)).text == text) }

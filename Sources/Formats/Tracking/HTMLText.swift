@@ -18,6 +18,9 @@ package struct HTMLText {
     /// White space that is written only if more text follows.
     private var pending = (lineEnds: 0, space: false)
     private var isPreformatted = false
+    private var isSuperscriptNext = false
+    /// The number of the next item in each open list; nil for bullets.
+    private var itemNumbers: [Int?] = []
     private var hidden = HiddenElement()
 
     package var text: String { String(decoding: bytes, as: UTF8.self) }
@@ -46,7 +49,11 @@ package struct HTMLText {
             switch tag.name {
             case "a": link = (decoded(tag["href"]), bytes.count)
             case "br": pending.lineEnds += 1
-            case "li": write(Array("- ".utf8))
+            case "ul": itemNumbers.append(nil)
+            case "ol": itemNumbers.append(Int(Int32(String(decoding: decoded(tag["start"]), as: UTF8.self)) ?? 1))
+            case "/ul", "/ol": _ = itemNumbers.popLast()
+            case "li": writeItemMarker()
+            case "sup", "/sup": isSuperscriptNext = tag.name == "sup"
             case "td", "th": pending.space = true
             case "pre", "/pre": isPreformatted = tag.name == "pre"
             case "img":
@@ -83,6 +90,12 @@ package struct HTMLText {
         return target
     }
 
+    private mutating func writeItemMarker() {
+        guard case let number?? = itemNumbers.last else { return write(Array("- ".utf8)) }
+        write(Array("\(number). ".utf8))
+        itemNumbers[itemNumbers.count - 1] = number + 1
+    }
+
     private mutating func write(_ link: (target: [UInt8], start: Int)) {
         guard let target = addLink(to: link.target) else { return }
         guard !bytes[link.start...].suffix(target.count).elementsEqual(target) else { return }
@@ -108,7 +121,11 @@ package struct HTMLText {
                 bytes += repeatElement(0x0a, count: min(2, pending.lineEnds))
             } else if !bytes.isEmpty, pending.space {
                 bytes.append(0x20)
+            } else if isSuperscriptNext, case (0x30...0x39, 0x30...0x39) = (bytes.last ?? 0, byte) {
+                // A price with raised cents must not become 999.
+                bytes.append(UInt8(ascii: "^"))
             }
+            isSuperscriptNext = false
             pending = (0, false)
             bytes += text[start..<end]
         }

@@ -85,10 +85,11 @@ import Testing
     @Test(arguments: [(1, 1), (30, 1), (1, 15)])
     func aLoopSparesOtherMailToItsRecipients(recipients: Int, loops: Int) {
         var (watches, delivered) = (Watches(1), 0)
-        for round in UInt64(1)...120 {
+        for _ in 0..<120 {
+            let request = watches.random.next()
             for loop in 0..<loops {
                 delivered += watches.submit(
-                    SampleMail(bcc: (1..<recipients).map { "r\($0)@example.com" }, body: "\(loop)", request: round))
+                    SampleMail(bcc: (1..<recipients).map { "r\($0)@example.com" }, body: "\(loop)", request: request))
             }
             watches.wait(.milliseconds(100))
         }

@@ -60,7 +60,10 @@ struct OrdinaryTraffic {
         let reminders = (Int64(1)...104).map {
             SampleMail(to: [staff[3]], subject: "Weekly call", sendAt: now + .days(7 * $0))
         }
-        return [(merge, quickly()), (leads, .zero), (day % 90 == 0 ? reminders : [], quickly())]
+        let invitations = people(60...90).map { SampleMail(to: [staff[4]], bcc: [$0], subject: "Invitation \(day)") }
+        return [
+            (merge, quickly()), (invitations, quickly()), (leads, .zero), (day % 90 == 0 ? reminders : [], quickly()),
+        ]
     }
 
     private mutating func monitoring(_ day: Int) -> [Burst] {

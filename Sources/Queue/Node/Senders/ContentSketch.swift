@@ -19,6 +19,7 @@ package struct ContentSketch: Sendable {
             if line[0] != 0x20, line[0] != 0x09 {
                 isVisible =
                     line.hasWord("subject:") || line.hasWord("to:") || line.hasWord("cc:") || line.hasWord("from:")
+                    || line.hasWord("reply-to:")
             }
             if isVisible { header.update(line) }
             if line.hasWord("date:") { date = ContentSketch.timeOfDay(line.dropFirst(5)) }

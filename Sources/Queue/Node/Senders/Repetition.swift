@@ -3,7 +3,7 @@ internal import SMTP
 
 /// What the detection of loops needs to know of the request that a message is part of.
 package struct RequestPart: Sendable {
-    /// The same for all messages of one request, which are never a loop by themselves.
+    /// A random number, the same for all messages of one request, which are never a loop by themselves.
     package let request: UInt64
     /// The message before tracking made its links unique.
     package var untracked: ContentSketch?
@@ -52,7 +52,7 @@ struct Repetition {
             copies.append((address, known.key ^ recipient))
         }
         // A notice to the office with one group after another in Bcc is not repeated, although the office gets many copies.
-        guard let sketch, !copies.isEmpty, copies.count >= others else { return nil }
+        guard let sketch, copies.count > others else { return nil }
         content = UInt32(sketch.key >> 32) | 1
         isForAll = others == 0 && copies.count > 1 || part?.isSplit == true
         if let part { copies.removeAll { seen.recurs($0.key ^ part.request) } }

@@ -27,7 +27,7 @@ def links():
 
 # The key that the tables under a heading of configuration.md describe, where that is not the heading itself.
 HEADINGS = {"Users": "usersFile", "TLS and login": "upstreams", "Limits and costs": "upstreams", "Reports": "upstreams",
-            "health, log": "", "Environment variables": ""}
+            "Environment variables": ""}
 
 
 def documented_keys():

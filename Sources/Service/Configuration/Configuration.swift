@@ -10,7 +10,7 @@ package import SMTP
 /// The parsed and validated configuration file of one node, which `baton serve` runs with.
 ///
 /// `Configuration.load` creates it. Limits apply to the whole cluster. A setting without a default here is required in
-/// the file.
+/// the file. The folder `Settings` declares the key of each property.
 package struct Configuration: Hashable, Sendable {
     package struct Node: Hashable, Sendable {
         package var name = ""
@@ -93,6 +93,8 @@ package struct Configuration: Hashable, Sendable {
         /// The header field that holds a client's idempotency key. A message that repeats a key within 15 minutes is a
         /// duplicate. Empty disables the field.
         package var idempotencyHeader = "Idempotency-Key"
+
+        var defaultPostmaster: String { "postmaster@\(hostname)" }
 
         /// All server certificates, starting with the default one.
         package var allCertificates: [CertificateFiles] {

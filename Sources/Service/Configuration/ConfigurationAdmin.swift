@@ -2,15 +2,7 @@ internal import HTTP
 internal import Platform
 
 extension Configuration {
-    private static let adminKeys = ["listen", "tokenFile", "users", "certificateFile", "privateKeyFile"]
-
-    mutating func readAdmin(_ file: ConfigurationSection, _ directory: String) {
-        guard let section = file.section("admin", keys: Configuration.adminKeys) else { return }
-        admin.listen = section.hostPort("listen")
-        admin.tokenFile = section.string("tokenFile").map { resolve($0, directory) }
-        admin.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
-        admin.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
-        readAdminUsers(section, directory)
+    func checkAdmin(_ section: ConfigurationSection) {
         section.checkCertificatePair()
         guard let listen = admin.listen else { return }
         if section.value("tokenFile") == nil, section.value("users") == nil {
@@ -41,7 +33,7 @@ extension Configuration {
         }
     }
 
-    private mutating func readAdminUsers(_ section: ConfigurationSection, _ directory: String) {
+    mutating func readAdminUsers(_ section: ConfigurationSection, _ directory: String) {
         var names: Set<String> = []
         for (value, path) in section.list("users") ?? [] {
             guard

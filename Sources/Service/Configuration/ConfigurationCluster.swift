@@ -6,28 +6,16 @@ import Primitives
 extension Configuration {
     /// More than 7 copies would cost every message more syncs, and protect only against unlikely failures.
     private static let replicaRange = 1...7
-    private static let leaseRange = Duration.milliseconds(500)...Duration.seconds(60)
     private static let maximumPeers = 64
     private static let maximumSecrets = 8
-    private static let keys = [
-        "name", "listen", "advertise", "peers", "secretFiles", "replicas", "lease", "fastFailover", "healAfter",
-        "healRate",
-    ]
-    private static let healRange = Duration.seconds(10)...Duration.days(7)
-    private static let healRates = ByteCount.kibibytes(100)...ByteCount.gibibytes(10)
 
-    mutating func readCluster(_ file: ConfigurationSection, _ directory: String) {
-        guard let section = file.section("cluster", keys: Configuration.keys) else { return }
-        readClusterName(section)
-        cluster.listen = section.hostPort("listen")
+    mutating func readAdvertise(_ section: ConfigurationSection) {
         cluster.advertise = section.hostPortOrName(
             "advertise", "the address that peers connect to, such as \"10.0.0.1:7400\" or \"baton-1.example.com:7400\"")
-        readPeers(section)
-        readSecretFiles(section, directory)
-        cluster.lease = section.duration("lease", in: Configuration.leaseRange) ?? cluster.lease
-        cluster.fastFailover = section.boolean("fastFailover") ?? cluster.fastFailover
-        cluster.healAfter = section.duration("healAfter", in: Configuration.healRange) ?? cluster.healAfter
-        cluster.healRate = section.sizePerSecond("healRate", in: Configuration.healRates) ?? cluster.healRate
+    }
+
+    /// Also checks the addresses, which determine the number of nodes.
+    mutating func readReplicas(_ section: ConfigurationSection) {
         let replicas = section.integer("replicas", in: Configuration.replicaRange)
         if section.value("listen") == nil {
             checkStandalone(section, replicas)
@@ -38,7 +26,7 @@ extension Configuration {
     }
 
     /// Limits the name to 255 bytes, the longest string that fits into the first message of a peer connection.
-    private mutating func readClusterName(_ section: ConfigurationSection) {
+    mutating func readClusterName(_ section: ConfigurationSection) {
         guard let name = section.string("name") else { return }
         if name.utf8.count <= 255 {
             cluster.name = name
@@ -47,7 +35,7 @@ extension Configuration {
         }
     }
 
-    private mutating func readPeers(_ section: ConfigurationSection) {
+    mutating func readPeers(_ section: ConfigurationSection) {
         let expectation = "a node's address or name with a port, such as \"10.0.0.2:7400\""
         guard let items = section.strings("peers", expectation) else { return }
         if items.count > Configuration.maximumPeers {
@@ -66,7 +54,7 @@ extension Configuration {
         }
     }
 
-    private mutating func readSecretFiles(_ section: ConfigurationSection, _ directory: String) {
+    mutating func readSecretFiles(_ section: ConfigurationSection, _ directory: String) {
         let items = section.strings("secretFiles", "a file's path") ?? []
         cluster.secretFiles = items.map { resolve($0.text, directory) }
         if items.count > Configuration.maximumSecrets {
@@ -79,11 +67,8 @@ extension Configuration {
 
     /// Without `listen` this node is standalone, so settings for several nodes are errors, not silently ignored.
     private func checkStandalone(_ section: ConfigurationSection, _ replicas: Int?) {
-        let clusterOnlyKeys = ["advertise", "peers", "secretFiles", "lease", "fastFailover", "healAfter", "healRate"]
-            .filter {
-                section.value($0) != nil
-            }
-        if let first = clusterOnlyKeys.first {
+        let clusterOnlyKeys = Setting.cluster.members.map(\.key).filter { $0 != "name" && $0 != "replicas" }
+        if let first = clusterOnlyKeys.first(where: { section.value($0) != nil }) {
             section.error(
                 "listen", "missing: cluster.\(first) needs this node's own address, such as listen: \"10.0.0.1:7400\"")
         } else if let replicas, replicas > 1 {

@@ -9,14 +9,11 @@ extension Configuration {
     /// The number of name servers is limited, because they are queried one after another.
     private static let maximumServers = 8
 
-    mutating func readDNS(_ file: ConfigurationSection, _ directory: String) {
-        let hasRootAnchor = access(DNSSettings.rootAnchorFile, R_OK) == 0
-        dns.settings.trustAnchorFile = hasRootAnchor ? DNSSettings.rootAnchorFile : nil
-        let section = file.section("dns", keys: ["servers", "trustAnchorFile"])
+    mutating func readNameServers(_ section: ConfigurationSection) {
         let expectation = "a name server such as \"10.0.0.53\" or \"127.0.0.1:5353\""
-        let servers = section?.strings("servers", expectation) ?? []
+        let servers = section.strings("servers", expectation) ?? []
         if servers.count > Configuration.maximumServers {
-            section?.error(
+            section.error(
                 "servers", "expected at most \(Configuration.maximumServers) name servers, got \(servers.count)")
         }
         for item in servers {
@@ -25,15 +22,23 @@ extension Configuration {
             {
                 dns.settings.servers.append(address)
             } else {
-                section?.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
+                section.report.error(item.path, item.value.place, "expected \(expectation), got \"\(item.text)\"")
             }
         }
-        if let anchors = section?.string(
-            "trustAnchorFile", "a file such as \"\(DNSSettings.rootAnchorFile)\", or \"off\"")
-        {
-            dns.settings.trustAnchorFile = anchors == "off" ? nil : resolve(anchors, directory)
-            dns.isValidationDemanded = anchors != "off"
-        } else if !hasRootAnchor, let index = upstreams.firstIndex(where: { $0.kind == .mx }) {
+    }
+
+    mutating func readTrustAnchor(_ section: ConfigurationSection, _ directory: String) {
+        let expectation = "a file such as \"\(DNSSettings.rootAnchorFile)\", or \"off\""
+        guard let anchors = section.string("trustAnchorFile", expectation), anchors != "off" else { return }
+        dns.settings.trustAnchorFile = resolve(anchors, directory)
+        dns.isValidationDemanded = true
+    }
+
+    mutating func useDefaultTrustAnchor(_ file: ConfigurationSection) {
+        guard file.value("dns")?.member("trustAnchorFile") == nil else { return }
+        if access(DNSSettings.rootAnchorFile, R_OK) == 0 {
+            dns.settings.trustAnchorFile = DNSSettings.rootAnchorFile
+        } else if let index = upstreams.firstIndex(where: { $0.kind == .mx }) {
             file.report.warning(
                 "upstreams[\(index)].type", file.place,
                 "DNSSEC and DANE are unavailable without \(DNSSettings.rootAnchorFile): "

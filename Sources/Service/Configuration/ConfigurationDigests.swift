@@ -9,40 +9,41 @@ internal import SMTP
 extension Configuration {
     /// The configuration checksums that a node gossips. `sections` has the form `routes=1f3a upstreams=9c01`.
     ///
-    /// Older releases compare only `configuration`, so it must cover just `sections`. Further checksums go into `settings`.
+    /// Checksums may change between releases, because only nodes of the same release compare them. Their names may not:
+    /// they are keys in the JSON of `status`.
     package var gossip: [String: String] {
-        let sections = sharedSections.map { "\($0.key)=\(checksum($0.value))" }.joined(separator: " ")
-        let settings = (otherSharedSettings + secretDigests).map { "\($0)=\($1)" }.joined(separator: " ")
+        func listing(_ checksums: [String: String]) -> String {
+            checksums.map { "\($0)=\($1)" }.sorted().joined(separator: " ")
+        }
+        let texts = comparedTexts
+        let sections = listing(texts.sections.mapValues(checksum))
+        let settings = listing(texts.settings.mapValues(checksum).merging(secretDigests) { $1 })
         return [
             "zone": node.zone ?? "", "configuration": checksum(sections), "sections": sections, "settings": settings,
         ]
     }
 
-    /// The settings that `otherSharedSettings` skips, because they are node-local or `sharedSections` covers them.
-    private static let omitted: Set = [
-        "node", "cluster.advertise", "cluster.peers", "cluster.secretFiles", "smtp.hostname", "smtp.certificates",
-        "cluster.name", "cluster.replicas", "cluster.lease", "cluster.fastFailover", "upstreams", "routes", "routing",
-        "delivery", "senderReputation", "rewrite", "recipients", "dkim", "dns",
-    ]
-
-    /// Checksums of all settings that are not in `omitted`, so that newly added settings are compared automatically.
-    private var otherSharedSettings: [(String, String)] {
-        var shared = self
-        if smtp.postmaster == "postmaster@\(smtp.hostname)" { shared.smtp.postmaster = "" }
-        // The settings of a service have no effect on a node that does not offer it.
-        let unused = ["admin": admin.listen, "tracking": tracking.listen].filter { $0.value == nil }.keys
-        let omitted = Self.omitted.union(unused)
-        let usesDNSSEC = dns.settings.trustAnchorFile != nil && upstreams.contains { $0.kind == .mx }
-        return [("dns.trustAnchorFile", checksum("\(dns.isValidationDemanded) \(usesDNSSEC)"))]
-            + shared.settings.compactMap { key, value in
-                guard !omitted.contains(key), !omitted.contains(String(key.prefix { $0 != "." })),
-                    !key.hasSuffix("File"), !key.hasSuffix(".listen")
-                else { return nil }
-                // The order of networks, users and listeners has no effect.
-                let items = Set(
-                    (value as? [Any] ?? [value]).map { canonical($0, without: $0 is Listener ? "address" : "") })
-                return (String(key.prefix { $0 != "," }), checksum(items.sorted().joined(separator: ",")))
+    /// The input of each checksum, by its name.
+    private var comparedTexts: (sections: [String: String], settings: [String: String]) {
+        var sections: [String: String] = [:]
+        // These two are not keys of the file, but `status` lists them.
+        var settings = [
+            "tracking.opensOf": canonical(tracking.opensOf), "tracking.clicksOf": canonical(tracking.clicksOf),
+        ]
+        for (path, setting) in Setting.all {
+            guard let text = setting.comparedText?(self) else { continue }
+            switch setting.scope {
+            case .local: break
+            case .partOf(let name): sections[name, default: ""] += text + "\n"
+            case .shared:
+                // If a name lists several keys, the first one names the checksum.
+                let name = String((setting.reportedName ?? path).prefix { $0 != "," })
+                settings[name, default: ""] += text + "\n"
             }
+        }
+        // The settings of a service have no effect on a node that does not offer it.
+        let unused = ["admin.": admin.listen, "tracking.": tracking.listen].filter { $0.value == nil }.keys
+        return (sections, settings.filter { name, _ in !unused.contains { name.hasPrefix(bytes: $0) } })
     }
 
     /// Digests of the files that grant access, as `KEY:DIGEST`. They are keyed with the cluster's secret, so that readers of
@@ -75,29 +76,33 @@ extension Configuration {
         return files.map { ($0, "\(digest("key")):\(digest(Set($1).sorted().joined(separator: ",")))") }
     }
 
-    private var sharedSections: KeyValuePairs<String, String> {
-        let upstreams = upstreams.map { upstream in
-            var shared = upstream
-            (shared.helo, shared.sourceAddresses, shared.sourceNames) = (nil, [], [:])
-            return shared
+    var comparedDNSSEC: String {
+        let isUsed = dns.settings.trustAnchorFile != nil && upstreams.contains { $0.kind == .mx }
+        return "\(dns.isValidationDemanded) \(isUsed)"
+    }
+
+    var comparedUpstreams: String {
+        var shared = upstreams
+        for index in shared.indices {
+            shared[index].helo = nil
+            shared[index].sourceAddresses = []
+            shared[index].sourceNames = [:]
         }
-        // Format users explicitly, because the reflection in `canonical` is too slow for 100,000 users.
-        let users = smtp.users.sorted { $0.key < $1.key }.map { name, user in
+        return canonical(shared)
+    }
+
+    /// Formats users explicitly, because the reflection in `canonical` is too slow for 100,000 users.
+    var comparedUsers: String {
+        smtp.users.sorted { $0.key < $1.key }.map { name, user in
             "\(name) \(user.password.text) \(user.senders.joined(separator: " ")) \(user.limits.messages ?? 0) "
                 + "\(user.limits.recipients ?? 0) \(user.maximumMessageSize?.bytes ?? 0) \(user.obeysProviderHeaders)"
-        }
-        let keys = domainKeys.all.map {
+        }.joined(separator: "\n")
+    }
+
+    var comparedDomainKeys: String {
+        domainKeys.all.map {
             "\($0.recordName) \($0.signsSubdomains) \($0.unsignedFields) \(KeyRecord($0.key).text)"
-        }
-        return [
-            "cluster": canonical((cluster.name, cluster.replicas, cluster.lease, cluster.fastFailover)),
-            "upstreams": canonical(upstreams), "routes": canonical(routes), "routing": canonical(routing),
-            "delivery": canonical(delivery) + (senderReputation == .init(.warn) ? "" : canonical(senderReputation)),
-            "rewrite": canonical(rewrites),
-            "recipients": recipients.aliases.listing
-                + canonical((recipients.archive, recipients.allowed, recipients.redirect)),
-            "smtp.usersFile": users.joined(separator: "\n"), "dkim": keys.sorted().joined(separator: "\n"),
-        ]
+        }.sorted().joined(separator: "\n")
     }
 }
 
@@ -109,7 +114,7 @@ private func checksum(_ text: String) -> String {
 
 /// Describes a value identically in every process, by sorting the elements of sets and dictionaries. Omits file names,
 /// which may differ between nodes.
-private func canonical(_ value: Any, without label: String = "") -> String {
+func canonical(_ value: Any, without label: String = "") -> String {
     let mirror = Mirror(reflecting: value)
     guard !mirror.children.isEmpty else { return "\(value)" }
     let parts = mirror.children.filter { $0.label != label && $0.label?.lowercased().hasSuffix("file") != true }.map {
@@ -117,4 +122,9 @@ private func canonical(_ value: Any, without label: String = "") -> String {
     }
     let isUnordered = mirror.displayStyle == .set || mirror.displayStyle == .dictionary
     return "(\((isUnordered ? parts.sorted() : parts).joined(separator: ",")))"
+}
+
+/// Describes a list in which order and repetition have no effect.
+func canonical(unordered items: [Any], without label: String = "") -> String {
+    Set(items.map { canonical($0, without: label) }).sorted().joined(separator: ",")
 }

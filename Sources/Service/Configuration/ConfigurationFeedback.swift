@@ -19,30 +19,19 @@ extension Configuration {
         package var keep = KeepSettings()
     }
 
-    static let feedbackKeys = [
-        "listen", "certificateFile", "privateKeyFile", "domain", "secretFile", "keepFor", "keepSize", "keepRecipients",
-    ]
+    mutating func readFeedbackDomain(_ section: ConfigurationSection) {
+        let expectation = "a domain such as \"b.example.net\""
+        guard let domain = section.string("domain", expectation) else { return }
+        feedback.domain = domain.lowercased()
+        if !isDomainName(domain) { section.error("domain", "expected \(expectation), got \"\(domain)\"") }
+    }
 
-    /// Must run after `readUpstreams` and `readCluster`, because it validates against their results.
-    mutating func readFeedback(_ file: ConfigurationSection, _ directory: String) {
-        if let section = file.section("feedback", keys: Configuration.feedbackKeys) {
-            feedback.listen = section.hostPort("listen")
-            feedback.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
-            feedback.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
-            feedback.secretFile = section.string("secretFile").map { resolve($0, directory) }
-            if let domain = section.string("domain", "a domain such as \"b.example.net\"") {
-                feedback.domain = domain.lowercased()
-                if !isDomainName(domain) {
-                    section.error("domain", "expected a domain such as \"b.example.net\", got \"\(domain)\"")
-                }
-            }
-            checkListener(section)
-            readKeeping(section)
-        }
+    /// Must run after `upstreams` and `cluster` have been read.
+    func checkUpstreamFeedback(_ file: ConfigurationSection) {
         for (index, upstream) in upstreams.enumerated() { checkFeedback(upstream, at: "upstreams[\(index)]", file) }
     }
 
-    private mutating func readKeeping(_ section: ConfigurationSection) {
+    mutating func readKeepDuration(_ section: ConfigurationSection) {
         if case .string("off")? = section.value("keepFor")?.kind {
             feedback.keep.duration = nil
         } else if let value = section.value("keepFor") {
@@ -52,12 +41,9 @@ extension Configuration {
             feedback.keep.duration = section.duration("keepFor", in: .seconds(1)...Duration.days(7))
             feedback.keep.followsProviders = false
         }
-        feedback.keep.size =
-            section.size("keepSize", in: .mebibytes(1)...ByteCount.gibibytes(1024)) ?? feedback.keep.size
-        feedback.keep.recipients = section.integer("keepRecipients", in: 1...1_000_000) ?? feedback.keep.recipients
     }
 
-    private func checkListener(_ section: ConfigurationSection) {
+    func checkFeedbackListener(_ section: ConfigurationSection) {
         switch (feedback.certificateFile, feedback.privateKeyFile) {
         case (.some, nil): section.error("privateKeyFile", "missing: certificateFile needs privateKeyFile")
         case (nil, .some): section.error("certificateFile", "missing: privateKeyFile needs certificateFile")

@@ -35,47 +35,20 @@ extension Configuration {
             expansion.expand(&root)
             guard report.errors.isEmpty else { return (configuration, report) }
         }
-        let keys = [
-            "node", "cluster", "smtp", "upstreams", "routes", "routing", "delivery", "suppressions", "admin", "health",
-            "http",
-            "log", "feedback", "dns", "dkim", "history", "api", "rewrite", "events", "tracking", "recipients",
-            "senderReputation", "variables",
-        ]
-        if let file = ConfigurationSection(root, at: "", keys: keys, report) {
-            configuration.read(file, directory: directory)
+        if let file = ConfigurationSection(root, at: "", keys: Setting.topLevel.map(\.key), report) {
+            configuration.read(Setting.topLevel, from: file, directory: directory)
+            if configuration.smtp.postmaster.isEmpty {
+                configuration.smtp.postmaster = configuration.smtp.defaultPostmaster
+            }
+            configuration.checkListenerConflicts(file)
         }
         return (configuration, report)
     }
 
-    private mutating func read(_ file: ConfigurationSection, directory: String) {
-        readNode(file, directory)
-        readCluster(file, directory)
-        readSMTP(file, directory)
-        readUpstreams(file, directory)
-        readDKIM(file, directory)
-        fitMessageSize(file)
-        readAPI(file, directory)
-        readHTTP(file)
-        readRoutes(file)
-        warnOfUndeclaredGateways(file)
-        readRouting(file)
-        readDelivery(file, directory)
-        readDNS(file, directory)
-        readSuppressions(file)
-        readSenderReputation(file)
-        readFeedback(file, directory)
-        readHistory(file)
-        readEvents(file)
-        readTracking(file, directory)
-        readAdmin(file, directory)
-        readRewrites(file)
-        readRecipients(file, directory)
-        if let health = file.section("health", keys: ["listen"]) { self.health.listen = health.hostPort("listen") }
-        if let log = file.section("log", keys: ["level", "format"]) {
-            self.log.level = log.choice("level", of: Log.Level.allCases) ?? self.log.level
-            self.log.format = log.choice("format", of: [.text, .json]) ?? self.log.format
+    mutating func read(_ settings: [Setting], from section: ConfigurationSection, directory: String) {
+        for setting in settings {
+            setting.read(&self, Setting.Source(section: section, key: setting.key, directory: directory))
         }
-        checkListenerConflicts(file)
     }
 
     private func checkListenerConflicts(_ file: ConfigurationSection) {
@@ -92,42 +65,6 @@ extension Configuration {
             }
             bound.append(("\(section).listen", address))
         }
-    }
-
-    private mutating func readNode(_ file: ConfigurationSection, _ directory: String) {
-        let keys = ["name", "dataDirectory", "zone", "minimumFree", "publicAddresses", "ioThreads"]
-        guard let section = file.section("node", keys: keys) else {
-            if file.value("node") == nil { file.error("node", "missing: expected node: { name: \"a\" }") }
-            return
-        }
-        if let name = section.string("name") {
-            let allowed = name.utf8.allSatisfy {
-                (0x61...0x7a).contains($0) || (0x30...0x39).contains($0) || $0 == 0x2d
-            }
-            if name.utf8.count <= 32, allowed {
-                node.name = name
-            } else {
-                section.error("name", "expected up to 32 characters from a-z, 0-9 and -, got \"\(name)\"")
-            }
-        } else if section.value("name") == nil {
-            section.error("name", "missing: expected a short name for this node, such as \"a\"")
-        }
-        if let given = section.string("dataDirectory") { node.dataDirectory = resolve(given, directory) }
-        node.zone = section.string("zone")
-        node.ioThreads = section.integer("ioThreads", in: 1...64) ?? node.ioThreads
-        node.publicAddresses = section.addresses("publicAddresses", "a public address such as \"198.51.100.7\"")
-        node.minimumFree = section.size("minimumFree", in: 0...ByteCount.gibibytes(1 << 20))
-    }
-
-    private mutating func readHistory(_ file: ConfigurationSection) {
-        guard let section = file.section("history", keys: ["retention", "maximumSize", "subjects"]) else { return }
-        if case .string("off") = section.value("retention")?.kind {
-            history.retention = nil
-        } else {
-            history.retention = section.duration("retention", in: .days(1)...Duration.days(397)) ?? history.retention
-        }
-        history.size = section.size("maximumSize", in: .mebibytes(64)...ByteCount.gibibytes(1 << 20)) ?? history.size
-        history.hasSubjects = section.boolean("subjects") ?? false
     }
 }
 

@@ -7,16 +7,14 @@ extension Configuration {
     private static let maximumArchiveAddresses = 10
     private static let maximumAliasesFileSize = 16 << 20
 
-    mutating func readRecipients(_ file: ConfigurationSection, _ directory: String) {
-        let keys = ["aliases", "aliasesFile", "delimiter", "archive", "allow", "redirect"]
-        guard let section = file.section("recipients", keys: keys) else { return }
-        readDelimiter(section)
-        if let value = section.value("aliases") { readAliases(value, at: section.path("aliases"), file.report) }
-        aliasesFile = section.string("aliasesFile").map { resolve($0, directory) }
+    mutating func readAliases(_ section: ConfigurationSection) {
+        if let value = section.value("aliases") { readAliases(value, at: section.path("aliases"), section.report) }
         if aliasesFile != nil, section.value("aliases") != nil {
             section.error("aliasesFile", "conflicts with aliases: move those into the file")
         }
-        readRestriction(section)
+    }
+
+    mutating func readArchive(_ section: ConfigurationSection) {
         let archive = section.strings("archive", "a mail address") ?? []
         if archive.count > Self.maximumArchiveAddresses {
             section.error("archive", "expected at most \(Self.maximumArchiveAddresses) addresses, got \(archive.count)")
@@ -35,7 +33,7 @@ extension Configuration {
         }
     }
 
-    private mutating func readDelimiter(_ section: ConfigurationSection) {
+    mutating func readDelimiter(_ section: ConfigurationSection) {
         guard let text = section.string("delimiter", "a character such as \"+\"") else { return }
         recipients.aliases.delimiters = Array(text.utf8)
         if !text.utf8.allSatisfy("+-=_.#~".utf8.contains) {
@@ -94,7 +92,7 @@ extension Configuration {
         }
     }
 
-    private mutating func readRestriction(_ section: ConfigurationSection) {
+    mutating func readAllowedRecipients(_ section: ConfigurationSection) {
         let expectation = "an address, a domain or a pattern such as \"*.example.com\""
         let items = section.strings("allow", expectation)
         // An empty list would otherwise allow everyone.
@@ -109,6 +107,9 @@ extension Configuration {
             }
             recipients.allowed.append(Glob(item.text.removing(prefix: "@") ?? item.text))
         }
+    }
+
+    mutating func readRedirect(_ section: ConfigurationSection) {
         guard let text = section.string("redirect", "a mail address") else { return }
         recipients.redirect = Address(addressOrDomain: text)
         if recipients.redirect?.localPart.isEmpty != false {

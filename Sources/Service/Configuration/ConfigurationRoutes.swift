@@ -21,12 +21,14 @@ extension Configuration {
         if items.isEmpty {
             file.error("routes", "expected at least one route, got none; omit the key to use all upstreams")
         }
+        let hasUsers =
+            file.value("api")?.member("listen") != nil || smtp.listeners.contains { $0.authentication != .off }
         for item in items {
             guard
                 let section = ConfigurationSection(
                     item.value, at: item.path, keys: Configuration.routeKeys, file.report)
             else { continue }
-            readRoute(section)
+            readRoute(section, hasUsers: hasUsers)
         }
         checkRoutes(file)
     }
@@ -57,7 +59,7 @@ extension Configuration {
         }
     }
 
-    private mutating func readRoute(_ section: ConfigurationSection) {
+    private mutating func readRoute(_ section: ConfigurationSection, hasUsers: Bool) {
         var route = Route(upstreams: names(section, "upstreams"))
         if section.value("upstreams") == nil {
             section.error("upstreams", "missing: expected a list of upstream names")
@@ -78,7 +80,11 @@ extension Configuration {
             }
         }
         readMessageKeys(section, into: &route)
-        route.retry = retryWaits(section)
+        if !route.users.isEmpty, !hasUsers {
+            section.warning(
+                "user", "no listener has authentication, and api.listen is not set: the route never matches")
+        }
+        route.retry = section.retryWaits()
         route.lifetime = section.duration("lifetime", in: Configuration.lifetimes)
         route.window = readWindow(section)
         route.assignedPriority = section.choice("assignPriority", of: Route.Priority.allCases)
@@ -119,11 +125,6 @@ extension Configuration {
     private func readMessageKeys(_ section: ConfigurationSection, into route: inout Route) {
         route.users = (section.strings("user", "a user name such as \"shop\" or \"news-*\"") ?? []).map {
             Glob($0.text)
-        }
-        let hasUsers = api.listen != nil || smtp.listeners.contains { $0.authentication != .off }
-        if !route.users.isEmpty, !hasUsers {
-            section.warning(
-                "user", "no listener has authentication, and api.listen is not set: the route never matches")
         }
         route.clients = section.ranges("client", "an address or range such as \"10.0.3.0/24\"")
         route.headers = readHeaders(section)
@@ -172,16 +173,6 @@ extension Configuration {
     // MARK: Shared
 
     static let lifetimes = Duration.seconds(10)...Duration.days(60)
-
-    /// The waits between delivery attempts; nil if the key is missing or invalid.
-    func retryWaits(_ section: ConfigurationSection) -> [Duration]? {
-        guard let items = section.list("retry") else { return nil }
-        let range = Duration.seconds(1)...Duration.days(7)
-        let waits = items.compactMap { section.duration($0.value, at: $0.path, in: range) }
-        if items.isEmpty { section.error("retry", "expected at least one duration, got none") }
-        if items.count > 64 { section.error("retry", "expected at most 64 durations, got \(items.count)") }
-        return waits.isEmpty ? nil : waits
-    }
 
     static let nameExpectation = "the name of an upstream"
 

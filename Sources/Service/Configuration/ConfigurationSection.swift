@@ -118,13 +118,17 @@ struct ConfigurationSection {
         return duration
     }
 
-    func size(_ key: String, in range: ClosedRange<ByteCount>) -> ByteCount? { size(key, in: range, per: "") }
-
-    func sizePerSecond(_ key: String, in range: ClosedRange<ByteCount>) -> ByteCount? {
-        size(key, in: range, per: "/s")
+    /// The waits between delivery attempts; nil if the key is missing or invalid.
+    func retryWaits() -> [Duration]? {
+        guard let items = list("retry") else { return nil }
+        let range = Duration.seconds(1)...Duration.days(7)
+        let waits = items.compactMap { duration($0.value, at: $0.path, in: range) }
+        if items.isEmpty { error("retry", "expected at least one duration, got none") }
+        if items.count > 64 { error("retry", "expected at most 64 durations, got \(items.count)") }
+        return waits.isEmpty ? nil : waits
     }
 
-    private func size(_ key: String, in range: ClosedRange<ByteCount>, per unit: String) -> ByteCount? {
+    func size(_ key: String, in range: ClosedRange<ByteCount>, per unit: String = "") -> ByteCount? {
         guard let value = value(key) else { return nil }
         guard case .string(let text) = value.kind, text.hasSuffix(unit),
             let size = ByteCount(text: String(text.dropLast(unit.count)))

@@ -4,7 +4,6 @@ import Routing
 
 /// Reads the TLS settings of listeners, of their clients' certificates, and of upstreams.
 extension Configuration {
-    static let smtpTLSKeys = ["certificateFile", "privateKeyFile", "certificates", "relayFromCertificates"]
     static let listenerTLSKeys = ["tls", "minimumTlsVersion", "clientCertificate", "clientCaFile"]
     static let upstreamTLSKeys = [
         "tls", "implicitTls", "serverName", "caFile", "certificateFile", "privateKeyFile", "publicKeyPins",
@@ -42,8 +41,6 @@ extension Configuration {
     }
 
     mutating func readCertificates(_ section: ConfigurationSection, _ directory: String) {
-        smtp.certificateFile = section.string("certificateFile").map { resolve($0, directory) }
-        smtp.privateKeyFile = section.string("privateKeyFile").map { resolve($0, directory) }
         switch (smtp.certificateFile, smtp.privateKeyFile) {
         case (.some, nil) where section.value("privateKeyFile") == nil:
             section.error("privateKeyFile", "missing: certificateFile needs privateKeyFile")

@@ -17,12 +17,7 @@ extension Configuration {
         ] + upstreamTLSKeys + upstreamLoginKeys
 
     mutating func readUpstreams(_ file: ConfigurationSection, _ directory: String) {
-        guard let items = file.list("upstreams") else {
-            if file.value("upstreams") == nil {
-                file.error("upstreams", "missing: expected upstreams: [{ name: \"own\", address: [\"10.0.1.5:25\"] }]")
-            }
-            return
-        }
+        guard let items = file.list("upstreams") else { return }
         if items.isEmpty {
             file.warning("upstreams", "empty: the node accepts no mail until an upstream is configured")
         }

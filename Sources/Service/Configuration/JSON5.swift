@@ -39,6 +39,14 @@ struct JSON5: Sendable {
         if case .array = kind { true } else { false }
     }
 
+    var text: String? {
+        if case .string(let text) = kind { text } else { nil }
+    }
+
+    func member(_ key: String) -> Member? {
+        if case .object(let members) = kind { members.first { $0.key == key } } else { nil }
+    }
+
     /// The value in words, for an error message of the form 'expected …, got …'.
     var described: String {
         switch kind {

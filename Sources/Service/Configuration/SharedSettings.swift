@@ -2,15 +2,17 @@ package import FoundationEssentials
 internal import Platform
 internal import Primitives
 
+extension Configuration {
+    fileprivate static var localPaths: [String] { Setting.all.filter { $0.setting.scope == .local }.map(\.path) }
+}
+
 /// Separates node-local settings from those that all nodes share.
 ///
 /// Setting paths in this file omit list indices.
 extension ConfigurationText {
     /// Local settings that are never copied to another node.
-    private static let identity: Set = [
-        ".node", ".cluster.listen", ".cluster.advertise", ".smtp.hostname", ".upstreams.helo",
-        ".upstreams.sourceAddresses", ".dns.servers",
-    ]
+    private static let identity = Set(
+        Configuration.localPaths.map { ".\($0)" } + [".upstreams.helo", ".upstreams.sourceAddresses"])
     /// The paths or keys of local settings that are copied only to nodes that lack them.
     private static let inherited: Set = [
         ".cluster.name", ".cluster.peers", ".cluster.secretFiles", ".smtp.listeners.address", ".smtp.certificates",

@@ -8,8 +8,9 @@ import Testing
 
 @testable import Admin
 @testable import Commands
+@testable import Configuration
 
-/// Generates ops/docs/commands.md, and the tables of http.md, lists.md and provider-events.md.
+/// Generates ops/docs/commands.md, and the tables of configuration.md, http.md, lists.md and provider-events.md.
 @Suite("The generated pages of the manual", .timeLimited)
 struct ReferenceTests {
     /// `ops/reference` sets BATON_WRITE_REFERENCE, and the page is then rewritten.
@@ -50,6 +51,26 @@ struct ReferenceTests {
         let end = try #require(text[start...].range(of: "\n\n")).lowerBound
         let generated = table(["`/api/v1/…`", "role", "parameters or body", "command or result"], rows)
         try compare("ops/docs/\(page)", with: text.replacingCharacters(in: start..<end, with: generated))
+    }
+
+    @Test("the tables of settings, and the list of those that need a restart, are up to date")
+    func settingTables() throws {
+        let path = "ops/docs/configuration.md"
+        var text = try repositoryFile(path)
+        for section in Setting.topLevel.filter({ !$0.members.isEmpty }) + [.variables] {
+            let rows = (section.members.isEmpty ? [section] : section.members).flattened.map { path, setting in
+                ["`\(path)`", setting.documentedDefault, setting.values, setting.meaning]
+            }
+            let marker = "<!-- ops/reference generates this table from Setting.\(section.key). -->\n\n"
+            let start = try #require(text.range(of: marker)).upperBound
+            let end = text[start...].range(of: "\n\n")?.lowerBound ?? text.index(before: text.endIndex)
+            text.replaceSubrange(start..<end, with: table(["key", "default", "values", "meaning"], rows))
+        }
+        let start = try #require(text.range(of: "(`restart-needed`):\n\n- ")).upperBound
+        let end = try #require(text[start...].range(of: ".\n")).lowerBound
+        let keys = Setting.all.filter(\.setting.needsRestart).map { "`\($0.path)`" }
+        text.replaceSubrange(start..<end, with: listed(keys))
+        try compare(path, with: text)
     }
 
     @Test("the tables of providers' events are up to date")
@@ -141,6 +162,13 @@ private enum CommandsPage {
     }
 
     private static func escaped(_ text: String) -> String { text.replacing(/[*<]/) { "\\\($0.output)" } }
+}
+
+extension Setting {
+    fileprivate var documentedDefault: String {
+        guard members.isEmpty else { return "" }
+        return defaultText ?? defaultValue.map { "`\($0.trimmingCharacters(in: ["\""]))`" } ?? "none"
+    }
 }
 
 extension CommandSpec {

@@ -1,0 +1,216 @@
+import EventLoop
+import Primitives
+
+/// A kind of value that a setting can have: how it is read, documented and compared.
+struct ValueSyntax<Value: Sendable>: Sendable {
+    /// The valid values, in Markdown.
+    var values: String
+    /// Reads a key that is present. Reports an invalid value, and returns nil for it.
+    var read: @Sendable (Setting.Source) -> Value?
+    /// Writes a default in JSON5; nil if there is none.
+    var write: @Sendable (Value) -> String? = { _ in nil }
+    /// The text whose checksum the nodes compare; nil for values that may differ between nodes.
+    var comparedText: (@Sendable (Value) -> String)? = { canonical($0) }
+}
+
+// MARK: - Numbers and units
+
+extension ValueSyntax<Bool> {
+    static var boolean: Self { Self(values: "", read: { $0.section.boolean($0.key) }, write: { "\($0)" }) }
+}
+
+extension ValueSyntax<Int> {
+    static func integer(_ range: ClosedRange<Int>) -> Self {
+        Self(
+            values: "\(range.lowerBound) to \(range.upperBound)", read: { $0.section.integer($0.key, in: range) },
+            write: { "\($0)" })
+    }
+}
+
+extension ValueSyntax<Double> {
+    static func number(_ range: ClosedRange<Double>) -> Self {
+        Self(
+            values: "\(range.lowerBound.written) to \(range.upperBound.written)",
+            read: { $0.section.number($0.key, in: range) }, write: { $0.written })
+    }
+}
+
+extension ValueSyntax<Duration> {
+    static func duration(from minimum: Duration, to maximum: Duration) -> Self {
+        Self(
+            values: "`\(minimum.written)` to `\(maximum.written)`",
+            read: { $0.section.duration($0.key, in: minimum...maximum) }, write: { quoted($0.written) })
+    }
+
+    static var lifetime: Self {
+        duration(from: Configuration.lifetimes.lowerBound, to: Configuration.lifetimes.upperBound)
+    }
+}
+
+extension ValueSyntax<Duration?> {
+    /// A duration, or nil for `"off"`. With an example, the error for a malformed value mentions both forms.
+    static func durationOrOff(from minimum: Duration, to maximum: Duration, like example: String? = nil) -> Self {
+        let duration = ValueSyntax<Duration>.duration(from: minimum, to: maximum)
+        return Self(
+            values: "\(duration.values), `off`",
+            read: { source in
+                if source.value?.text == "off" { return .some(nil) }
+                if let example, let value = source.value, value.text.flatMap(Duration.init(text:)) == nil {
+                    source.section.error(
+                        source.key, "expected \"off\" or a duration such as \"\(example)\", got \(value.described)")
+                    return nil
+                }
+                return duration.read(source).map(Optional.some)
+            }, write: { quoted($0?.written ?? "off") })
+    }
+}
+
+extension ValueSyntax<[Duration]> {
+    static var retryWaits: Self {
+        Self(
+            values: "up to 64 of `1s` to `7d`", read: { $0.section.retryWaits() },
+            write: { "[\($0.map { quoted($0.written) }.joined(separator: ", "))]" })
+    }
+}
+
+extension ValueSyntax<ByteCount> {
+    static func size(from minimum: ByteCount, to maximum: ByteCount = .gibibytes(1 << 20), per unit: String = "")
+        -> Self
+    {
+        Self(
+            values: "`\(minimum.written)\(unit)` to `\(maximum.written)\(unit)`",
+            read: { $0.section.size($0.key, in: minimum...maximum, per: unit) }, write: { quoted($0.written + unit) })
+    }
+}
+
+extension ValueSyntax<Rate?> {
+    /// A rate without a unit of recipients or messages, such as `"300/m"`, or nil for `"off"`.
+    static var rateOrOff: Self {
+        let expectation = "\"off\" or a rate such as \"300/m\" (per s, m, h or d)"
+        return Self(
+            values: "rate, `off`",
+            read: { source in
+                guard let text = source.section.string(source.key, expectation) else { return nil }
+                if text == "off" { return .some(nil) }
+                guard let rate = Rate(text: text), !text.contains(where: { $0.isLetter && !"smhd".contains($0) }) else {
+                    source.section.error(source.key, "expected \(expectation), got \"\(text)\"")
+                    return nil
+                }
+                return rate
+            }, write: { quoted($0?.description ?? "off") })
+    }
+}
+
+// MARK: - Text and addresses
+
+extension ValueSyntax<String> {
+    /// A string that is not empty.
+    static var text: Self {
+        Self(values: "text", read: { $0.section.string($0.key) }, write: { $0.isEmpty ? nil : quoted($0) })
+    }
+
+    static func text(
+        _ values: String, expecting expectation: String, where isValid: @escaping @Sendable (String) -> Bool
+    ) -> Self {
+        Self(
+            values: values,
+            read: { source in
+                guard let text = source.section.string(source.key) else { return nil }
+                if isValid(text) { return text }
+                source.section.error(source.key, "expected \(expectation), got \"\(text)\"")
+                return nil
+            }, write: text.write)
+    }
+
+    static func emptyOr(_ syntax: Self) -> Self {
+        Self(values: "\(syntax.values), `\"\"`", read: { $0.value?.text == "" ? "" : syntax.read($0) }, write: quoted)
+    }
+
+    static func path(_ values: String = "path", expecting expectation: String = "a quoted string") -> Self {
+        Self(
+            values: values,
+            read: { source in source.section.string(source.key, expectation).map { resolve($0, source.directory) } },
+            write: quoted, comparedText: nil)
+    }
+}
+
+extension ValueSyntax<String?> {
+    static func file(_ values: String = "file") -> Self { .optional(.path(values)) }
+}
+
+extension ValueSyntax<HostPort?> {
+    static var listenAddress: Self {
+        .optional(.init(values: "address and port", read: { $0.section.hostPort($0.key) }, comparedText: nil))
+    }
+}
+
+extension ValueSyntax where Value: RawRepresentable<String> {
+    static func choice(_ cases: [Value]) -> Self {
+        Self(
+            values: cases.map { "`\($0.rawValue)`" }.joined(separator: ", "),
+            read: { $0.section.choice($0.key, of: cases) }, write: { quoted($0.rawValue) })
+    }
+
+    static func choice() -> Self where Value: CaseIterable { choice(Array(Value.allCases)) }
+}
+
+// MARK: - Optionals and lists
+
+extension ValueSyntax {
+    /// For a property that is nil unless the key is set.
+    static func optional<Wrapped>(_ wrapped: ValueSyntax<Wrapped>) -> Self where Value == Wrapped? {
+        var syntax = Self(
+            values: wrapped.values, read: { wrapped.read($0).map(Optional.some) }, write: { $0.flatMap(wrapped.write) },
+            comparedText: nil)
+        if let text = wrapped.comparedText { syntax.comparedText = { $0.map(text) ?? "" } }
+        return syntax
+    }
+
+    /// A list of strings whose order has no effect. `parse` returns nil for an invalid item.
+    static func list<Item>(
+        _ values: String, expecting expectation: String, parse: @escaping @Sendable (String) -> Item?
+    ) -> Self where Value == [Item] {
+        Self(
+            values: values, read: { $0.section.values($0.key, expectation, parse) },
+            comparedText: { canonical(unordered: $0) })
+    }
+}
+
+extension ValueSyntax<[AddressRange]> {
+    static func networks(expecting expectation: String = "an address or a network such as \"10.0.0.0/8\"") -> Self {
+        list("addresses, networks", expecting: expectation) { AddressRange($0) }
+    }
+}
+
+extension ValueSyntax<Set<String>> {
+    static var userNames: Self {
+        Self(
+            values: "names of API keys and users",
+            read: { Set($0.section.values($0.key, "the name of an API key or a user") { $0 }) })
+    }
+}
+
+// MARK: - Values in the configuration's notation
+
+private func quoted(_ text: String) -> String { "\"\(text)\"" }
+
+extension Double {
+    fileprivate var written: String { Int(exactly: self).map { "\($0)" } ?? "\(self)" }
+}
+
+extension Duration {
+    fileprivate var written: String {
+        let units: KeyValuePairs = ["d": 86_400_000, "h": 3_600_000, "m": 60_000, "s": 1000, "ms": 1]
+        return inLargestUnit(Int(nanoseconds / 1_000_000), of: units) ?? "0s"
+    }
+}
+
+extension ByteCount {
+    fileprivate var written: String {
+        inLargestUnit(Int(bytes), of: ["TiB": 1 << 40, "GiB": 1 << 30, "MiB": 1 << 20, "KiB": 1 << 10]) ?? "\(bytes)B"
+    }
+}
+
+private func inLargestUnit(_ count: Int, of units: KeyValuePairs<String, Int>) -> String? {
+    units.first { count > 0 && count.isMultiple(of: $0.value) }.map { "\(count / $0.value)\($0.key)" }
+}

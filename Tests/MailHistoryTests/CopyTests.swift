@@ -57,6 +57,21 @@ struct CopyTests {
         }
     }
 
+    @Test("a source that is refilling its damaged file does not pass off some of a segment's rows as all")
+    func sourceRefilling() throws {
+        let intact = try bench()
+        try intact.read()
+        let refilling = try Bench()
+        func page() throws -> SegmentRows? {
+            try refilling.history.rows(
+                of: [intact.journal.ulid], day: RowKey.day(of: intact.start), after: -1, limit: 10)
+        }
+        try copy(from: intact, to: refilling, pages: 1)
+        #expect(try page() == nil)
+        try copy(from: intact, to: refilling)
+        #expect(try page()?.count == 3)
+    }
+
     @Test("a copy omits what the receiver has erased, and keeps the totals")
     func erased() throws {
         let (source, target) = (try bench(), try Bench())

@@ -70,13 +70,17 @@ extension MailHistory {
         } ?? []
     }
 
-    /// Returns one page of the segments' rows, or nil if the day's file is missing or damaged.
+    /// Returns one page of the segments' rows, or nil if the day's file is missing or damaged, or lacks one of the segments.
     package func rows(of journals: [ULID], day: Int, after: Int64, limit: Int) throws(DatabaseError) -> SegmentRows? {
-        try read(day) { file, database throws(DatabaseError) -> SegmentRows in
+        try read(day) { file, database throws(DatabaseError) -> SegmentRows? in
             guard file.hasMessages else { return SegmentRows() }
             var ids: [Int64: String] = [:]
             for journal in journals {
-                if let key = try database.key(ofSegment: journal) { ids[key] = journal.description }
+                // The file may have been replaced since the peer read the totals, and then has only some of their rows.
+                guard let key = try database.key(ofSegment: journal),
+                    try database.integer("SELECT frames FROM journals WHERE key = ?", [.integer(key)]) > 0
+                else { return nil }
+                ids[key] = journal.description
             }
             let keys = ids.keys.map(String.init).joined(separator: ",")
             let mark =
@@ -108,7 +112,7 @@ extension MailHistory {
                     SegmentRows.Row($0, journal: $1.journal, complaint: $1.complaint)
                 },
                 next: rows.count == limit || count < rows.count ? segments.prefix(count).last?.key : nil)
-        }
+        } ?? nil
     }
 
     // MARK: Receiving

@@ -142,6 +142,9 @@ let service: [Target] = [
         dependencies: ["Primitives", "SMTP", "Journal", "Routing", "Platform", "SQLiteDatabase", "Store"],
         path: "Sources/Service/History/MailHistory", swiftSettings: strict),
     .target(
+        name: "Coordination", dependencies: ["Primitives", "Store", "MailHistory"],
+        path: "Sources/Service/Coordination", swiftSettings: strict),
+    .target(
         name: "Configuration",
         dependencies: [
             "Primitives", "SMTP", "Routing", "Authentication", "Feedback", "MailHistory", "Platform", "EventLoop",
@@ -184,6 +187,7 @@ let service: [Target] = [
             "Primitives", "Crashes", "SMTP", "Journal", "Cluster", "Routing", "Node", "Authentication", "Feedback",
             "MailHistory", "Platform", "EventLoop", "DNS", "HTTP", "Configuration", "Logging", "Submission",
             "SMTPServer", "SQLiteDatabase", "Store", "MailEvents", "EventStore", "Tracking", "CLinux", "CCrash",
+            "Coordination",
         ], path: "Sources/Service/Relay", swiftSettings: strict),
 
     // The features, as services that both HTTP APIs call.
@@ -203,14 +207,14 @@ let service: [Target] = [
         name: "History",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Store", "SMTP", "MailHistory",
-            "EventStore", "Logging", "Node", "Relay", "NodeServices",
+            "EventStore", "Logging", "Node", "Relay", "NodeServices", "Coordination",
         ], path: "Sources/Service/History/History", swiftSettings: strict),
     .target(
         name: "Campaigns",
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Journal", "MailEvents",
             "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "EventStore", "Submission",
-            "SendingAPI", "Relay", "NodeServices", "History",
+            "SendingAPI", "Relay", "NodeServices", "History", "Coordination",
         ], path: "Sources/Service/Campaigns", swiftSettings: strict),
     .target(
         name: "Events",
@@ -343,6 +347,9 @@ let testTargets: [Target] = [
         swiftSettings: testing),
     .testTarget(
         name: "StoreTests", dependencies: ["Store", "SQLiteDatabase", "Primitives", "TestSupport"],
+        swiftSettings: testing),
+    .testTarget(
+        name: "CoordinationTests", dependencies: ["Coordination", "MailHistory", "Store", "Primitives", "TestSupport"],
         swiftSettings: testing),
     .testTarget(
         name: "FeedbackTests", dependencies: ["Feedback", "SMTP", "Primitives", "TestSupport"], swiftSettings: testing),

@@ -1,4 +1,5 @@
 internal import Contacts
+internal import Coordination
 internal import EventLoop
 internal import Journal
 internal import MailAPI
@@ -25,7 +26,7 @@ struct BroadcastRun {
     private var mail: BulkMail?
     private var progress: Broadcast.Progress?
     private var missingSince: WallTime?
-    private var hasAnnouncedStart = false
+    private var announcement = StartAnnouncement.setStarted
     /// No more contacts are processed before this time. Set after an error, or when a limit is reached.
     private var retryAt: WallTime?
     /// A scheduled or paused broadcast gets no step before this time, however often other broadcasts get one.
@@ -44,13 +45,8 @@ struct BroadcastRun {
             return await abandon(status, at: now)
         }
         missingSince = nil
-        if !hasAnnouncedStart, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
-            // A retried request cancels a broadcast that lacks the flag `started`. The request writes `cancelled` and this owner
-            // writes `started`; each then catches up, so at least one of them sees the other's flag.
-            if try await store.setStarted(broadcast.id) == .done {
-                hasAnnouncedStart = await host.relay.catchUpStore()
-            }
-            return hasAnnouncedStart
+        if announcement != .complete, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
+            return try await announceStart(of: broadcast.id)
         }
         if !broadcast.isPaused, host.relay.pipeline.quarantine.contains(broadcast.id.ulid) {
             // Store a quarantined broadcast as paused, so that older releases stop it too. On failure the next step retries.
@@ -93,6 +89,18 @@ struct BroadcastRun {
             try await store.publish(progress, of: broadcast.id)
         }
         return hasChanged
+    }
+
+    /// Returns false if no majority responded; the next step then continues.
+    private mutating func announceStart(of id: JournalID) async throws(ServiceError) -> Bool {
+        while true {
+            switch announcement {
+            case .setStarted: guard try await store.setStarted(id) == .done else { return false }
+            case .catchUp: guard await host.relay.catchUpStore() else { return false }
+            case .complete: return true
+            }
+            announcement.advance()
+        }
     }
 
     /// Appends messages and the new cursor. False if the cursor or the owner has changed; the next step then rereads the cursor.

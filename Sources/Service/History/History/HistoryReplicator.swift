@@ -1,3 +1,4 @@
+internal import Coordination
 internal import EventLoop
 internal import Logging
 internal import MailHistory
@@ -10,8 +11,8 @@ internal import Synchronization
 
 /// Keeps `cluster.replicas` copies of the history (`architecture.md`, 'History').
 ///
-/// In each round this node compares its days with those of its peers, and fetches the segments that `CopyPlan` assigns to it. It
-/// keeps no state on disk: after a crash the next round finds what is missing.
+/// It schedules the rounds of `HistoryCopying`, performs their steps and reports the progress. It keeps no state on disk: after a
+/// crash the next round finds what is missing.
 package final class HistoryReplicator: Sendable {
     /// The pause between rounds doubles up to the upper bound, and returns to the lower bound when something changes.
     private static let pauses = Duration.seconds(1)...Duration.seconds(30)
@@ -23,16 +24,10 @@ package final class HistoryReplicator: Sendable {
         var restores: Int
     }
 
-    /// The days that had enough copies, and need no comparison until their state changes. The key is whether all nodes took part in
-    /// the round, so that a peer's restart does not discard the results.
-    private typealias Settled = [Bool: [Int: HistoryRound.DayState]]
-
     private struct State {
         var progress = HistoryProgress()
         /// The situation in which the last completed round ran.
         var situation: Situation?
-        /// Each day's `CopyPlan.notes` from an earlier plan, and when that plan was made.
-        var notes: [Int: (counts: [String: Int], since: Instant)] = [:]
     }
 
     private let services: NodeServices
@@ -70,11 +65,11 @@ package final class HistoryReplicator: Sendable {
 
     /// Runs rounds until the task is cancelled.
     package func run() async {
-        var settled = Settled()
+        var copying = HistoryCopying()
         var pause = HistoryReplicator.pauses.lowerBound
         while !Task.isCancelled {
             let quarantines = services.history?.condition.quarantines
-            if let history = services.history, await round(history, &settled) {
+            if let history = services.history, await round(history, &copying) {
                 pause = HistoryReplicator.pauses.lowerBound
             } else if services.history == nil {
                 await fetchErasures()
@@ -101,7 +96,7 @@ package final class HistoryReplicator: Sendable {
     }
 
     /// Returns whether the next round should follow soon.
-    private func round(_ history: HistoryFollower, _ settled: inout Settled) async -> Bool {
+    private func round(_ history: HistoryFollower, _ copying: inout HistoryCopying) async -> Bool {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
         let situation = self.situation(members, history)
@@ -114,8 +109,13 @@ package final class HistoryReplicator: Sendable {
             var hasCopied = false
             if !members.isEmpty {
                 let round = try await HistoryRound(services, history, me: facts.name, members, replicas: facts.replicas)
-                try await erasures.run(services, with: members)
-                hasCopied = try await copy(round, &settled[round.isEveryoneHere, default: [:]])
+                let today = MailHistory.day(of: Clock.wall())
+                copying.beginRound(round.survey, quarantined: round.condition.quarantined, today: today)
+                while let step = copying.step {
+                    let outcome = try await perform(step, in: round, members, daysLeft: copying.daysLeft)
+                    copying.advance(outcome, at: Clock.instant())
+                }
+                hasCopied = copying.hasCopied
             }
             // Another round has to confirm that nothing is missing.
             if hasCopied {
@@ -142,41 +142,29 @@ package final class HistoryReplicator: Sendable {
         }
     }
 
-    /// Plans one day's copying. Missing notes get a few seconds to arrive through the event log before they trigger a copy.
-    private func plan(_ day: Int, in round: HistoryRound) async throws(ServiceError) -> CopyPlan {
-        let earlier = state.withLock { $0.notes[day] }
-        let isDue = earlier.map { Clock.instant() - $0.since > .seconds(5) } ?? true
-        let plan = try await round.plan(day, earlierNotes: isDue ? earlier?.counts ?? [:] : [:])
-        if isDue || plan.notes.isEmpty {
-            state.withLock { $0.notes[day] = plan.notes.isEmpty ? nil : (plan.notes, Clock.instant()) }
-        }
-        return plan
-    }
-
-    /// Returns whether anything was copied.
-    private func copy(_ round: HistoryRound, _ settled: inout [Int: HistoryRound.DayState]) async throws(ServiceError)
-        -> Bool
-    {
-        var due: [(day: Int, wanted: [String: [String]])] = []
-        let days = round.days
-        settled = settled.filter { days.contains($0.key) }
-        for day in days where settled[day] != round.state(of: day) {
-            let plan = try await plan(day, in: round)
-            settled[day] = plan.isSettled ? round.state(of: day) : nil
-            if !plan.wanted.isEmpty { due.append((day, plan.wanted)) }
-        }
-        for (index, (day, wanted)) in due.enumerated() {
-            state.withLock { ($0.progress.state, $0.progress.daysLeft) = (.copying, due.count - index) }
-            for (source, journals) in wanted {
-                try await round.copy(journals, of: day, from: source, sleeper) { rows in
-                    state.withLock {
-                        ($0.progress.copiedRows, $0.progress.error) = ($0.progress.copiedRows + rows, nil)
-                    }
+    private func perform(
+        _ step: HistoryCopying.Step, in round: HistoryRound, _ members: [Membership.Member], daysLeft: Int
+    ) async throws(ServiceError) -> HistoryCopying.Outcome {
+        switch step {
+        case .exchangeErasures: try await erasures.run(services, with: members)
+        case .listSegments(let day, let nodes): return .segments(try await round.segments(of: day, on: nodes))
+        case .fetchTotals(let transfer):
+            state.withLock { state in
+                state.progress.state = .copying
+                state.progress.daysLeft = daysLeft
+            }
+            return .totals(try await round.totals(of: transfer))
+        case .copyRows(let transfer, let after):
+            return try await round.copyRows(of: transfer, after: after, sleeper) { rows in
+                state.withLock { state in
+                    state.progress.copiedRows += rows
+                    state.progress.error = nil
                 }
             }
+        case .storeTotals(let totals, let day, let hasRows): try await round.store(totals, day: day, hasRows: hasRows)
+        case .markReplaced(let file): try await round.markReplaced(file)
         }
-        if due.isEmpty { try await round.releaseQuarantine() }
-        return !due.isEmpty
+        return .done
     }
 }
 

@@ -1,3 +1,4 @@
+internal import Coordination
 internal import EventLoop
 internal import HTTP
 internal import MailHistory
@@ -8,22 +9,17 @@ internal import Primitives
 internal import Relay
 internal import SQLiteDatabase
 
-/// The requests of one round of `HistoryReplicator`.
+/// The requests and writes of one round of `HistoryCopying`.
 struct HistoryRound: Sendable {
-    /// The most segments per request. The source node finds their rows in one pass over its file.
-    private static let segmentsPerPass = 64
     private static let rowsPerSecond = 10_000.0
 
     private let services: NodeServices
     private let history: HistoryFollower
     private let me: String
-    private let condition: HistoryCondition
-    private let today = MailHistory.day(of: Clock.wall())
+    let condition: HistoryCondition
     /// The peers in this round. Excludes peers that are down, keep no history, or run a release that cannot copy history.
     private var peers: [String: Membership.Member] = [:]
-    private var overviews: [String: HistoryOverview] = [:]
-    private var copies = 1
-    private(set) var isEveryoneHere = false
+    let survey: HistorySurvey
 
     init(
         _ services: NodeServices, _ history: HistoryFollower, me: String, _ members: [Membership.Member], replicas: Int
@@ -32,7 +28,7 @@ struct HistoryRound: Sendable {
         self.history = history
         self.me = me
         condition = history.condition
-        overviews[me] = try await history.overview().fromHistory()
+        var overviews = [me: try await history.overview().fromHistory()]
         let request = HTTPRequest(method: "GET", path: "/api/v1/history/overview")
         var responses = await services.askPeers(request, members.filter(\.isReachable), PeerTimeout.listing)
         for (node, overview) in responses.decoded(as: HistoryOverview.self) {
@@ -43,93 +39,67 @@ struct HistoryRound: Sendable {
             throw ServiceError(
                 "no overview of the history from \(responses.silent.joined(separator: ", "))", .unavailable)
         }
-        isEveryoneHere = members.count == peers.count
-        copies = CopyPlan.copies(replicas: replicas, responding: overviews.count, unknown: members.count - peers.count)
+        survey = HistorySurvey(
+            me: me, overviews: overviews.mapValues { ($0.stamps, $0.reading) }, absent: members.count - peers.count,
+            replicas: replicas)
     }
 
-    /// The days that any node has, newest first.
-    var days: [Int] {
-        guard copies > 1 else { return [] }
-        return Set(overviews.values.flatMap(\.stamps.keys)).filter { $0 > today - MailHistory.sumsFor }.sorted(by: >)
-    }
+    typealias Segments = [String: MailHistory.Position]
 
-    /// Everything that decides whether a day has enough copies.
-    struct DayState: Equatable {
-        var stamps: [String: String]
-        var copies: Int
-    }
-
-    func state(of day: Int) -> DayState {
-        DayState(stamps: overviews.compactMapValues { $0.stamps[day] }, copies: copies)
-    }
-
-    func plan(_ day: Int, earlierNotes: [String: Int]) async throws(ServiceError) -> CopyPlan {
-        let results = await withTaskGroup(of: Result<CopyPlan.Inventory, ServiceError>.self) { group in
-            for node in overviews.keys { group.addTask { await inventory(of: node, day) } }
+    func segments(of day: Int, on nodes: [String]) async throws(ServiceError) -> [String: Segments] {
+        let results = await withTaskGroup(of: (String, Result<Segments, ServiceError>).self) { group in
+            for node in nodes { group.addTask { (node, await segments(of: day, on: node)) } }
             return await group.reduce(into: []) { $0.append($1) }
         }
-        let inventories = try results.map { result throws(ServiceError) in try result.get() }
-        return CopyPlan(day: day, me: me, inventories: inventories, copies: copies, earlierNotes: earlierNotes)
+        var byNode: [String: Segments] = [:]
+        for (node, result) in results { byNode[node] = try result.get() }
+        return byNode
     }
 
-    private func inventory(of node: String, _ day: Int) async -> Result<CopyPlan.Inventory, ServiceError> {
-        var inventory = CopyPlan.Inventory(node: node, segments: [:], reading: overviews[node]?.reading ?? [:])
+    private func segments(of day: Int, on node: String) async -> Result<Segments, ServiceError> {
         do throws(ServiceError) {
-            if node == me {
-                inventory.segments = try await history.export { files throws(DatabaseError) in
-                    try files.segments(of: day)
-                }.fromHistory()
-            } else if overviews[node]?.stamps[day] != nil {
-                inventory.segments = try await ask(node, "segments", ["day": "\(day)"])
-            }
-            return .success(inventory)
+            guard node == me else { return .success(try await ask(node, "segments", ["day": "\(day)"])) }
+            let own = await history.export { files throws(DatabaseError) in try files.segments(of: day) }
+            return .success(try own.fromHistory())
         } catch {
             return .failure(error)
         }
     }
 
-    /// - Parameter copied: Called with the number of rows of each page.
-    func copy(_ journals: [String], of day: Int, from node: String, _ sleeper: Sleeper, copied: (Int) -> Void)
-        async throws(ServiceError)
-    {
-        var rest = journals[...]
-        while !rest.isEmpty {
-            var query = ["day": "\(day)", "journals": rest.prefix(HistoryRound.segmentsPerPass).joined(separator: ",")]
-            let totals: [SegmentTotals] = try await ask(node, "totals", query)
-            guard let last = totals.last.flatMap({ rest.firstIndex(of: $0.journal) }) else {
-                throw ServiceError("\(node) no longer has the history of \(MailHistory.date(of: day))", .unavailable)
-            }
-            rest = rest[(last + 1)...]
-            query["journals"] = totals.map(\.journal).joined(separator: ",")
-            var hasRows = true
-            var next: Int64? = -1
-            while let after = next {
-                hasRows = await history.wantsRows(of: day)
-                guard hasRows else { break }
-                query["after"] = "\(after)"
-                let began = Clock.instant()
-                let page: SegmentRows = try await ask(node, "rows", query)
-                try await history.store(page, day: day).intoHistory()
-                copied(page.count)
-                next = page.next
-                let least = Double(page.count) / HistoryRound.rowsPerSecond
-                await sleeper.sleep(seconds: least - (Clock.instant() - began).inSeconds)
-                guard !Task.isCancelled else { throw ServiceError("the node is stopping", .unavailable) }
-            }
-            try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantines)
-                .intoHistory()
+    func totals(of transfer: HistoryCopying.Transfer) async throws(ServiceError) -> [SegmentTotals] {
+        let totals: [SegmentTotals] = try await ask(transfer.source, "totals", transfer.query)
+        guard let last = totals.last, transfer.journals.contains(last.journal) else {
+            throw ServiceError(
+                "\(transfer.source) no longer has the history of \(MailHistory.date(of: transfer.day))", .unavailable)
         }
+        return totals
     }
 
-    /// Marks each damaged file as replaced if all nodes took part and a peer has the file's day. Call it when copying is done.
-    func releaseQuarantine() async throws(ServiceError) {
-        guard copies > 1, isEveryoneHere else { return }
-        for file in condition.quarantined {
-            guard file.day.map({ day in peers.keys.contains { overviews[$0]?.stamps[day] != nil } }) ?? true else {
-                continue
-            }
-            try await history.markReplaced(file).intoHistory()
-        }
+    /// Copies one page, and then sleeps to limit the rate.
+    ///
+    /// - Parameter copied: Called with the number of rows.
+    func copyRows(of transfer: HistoryCopying.Transfer, after: Int64, _ sleeper: Sleeper, copied: (Int) -> Void)
+        async throws(ServiceError) -> HistoryCopying.Outcome
+    {
+        guard await history.wantsRows(of: transfer.day) else { return .rowsUnwanted }
+        var query = transfer.query
+        query["after"] = "\(after)"
+        let began = Clock.instant()
+        let page: SegmentRows = try await ask(transfer.source, "rows", query)
+        try await history.store(page, day: transfer.day).intoHistory()
+        copied(page.count)
+        let least = Double(page.count) / HistoryRound.rowsPerSecond
+        await sleeper.sleep(seconds: least - (Clock.instant() - began).inSeconds)
+        guard !Task.isCancelled else { throw ServiceError("the node is stopping", .unavailable) }
+        return .rows(next: page.next)
+    }
+
+    func store(_ totals: [SegmentTotals], day: Int, hasRows: Bool) async throws(ServiceError) {
+        try await history.store(totals, day: day, hasRows: hasRows, quarantines: condition.quarantines).intoHistory()
+    }
+
+    func markReplaced(_ file: QuarantinedFile) async throws(ServiceError) {
+        try await history.markReplaced(file).intoHistory()
     }
 
     private func ask<Body: Decodable>(
@@ -140,6 +110,10 @@ struct HistoryRound: Sendable {
         }
         return body
     }
+}
+
+extension HistoryCopying.Transfer {
+    fileprivate var query: [String: String] { ["day": "\(day)", "journals": journals.joined(separator: ",")] }
 }
 
 extension NodeServices {

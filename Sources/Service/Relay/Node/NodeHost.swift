@@ -64,7 +64,7 @@ package final class NodeHost: @unchecked Sendable {
     let keys = SendingKeys()
     var credentials: ClusterCredentials?
     lazy var questions = PeerQuestions(self)
-    lazy var claims = RequestClaims(self)
+    lazy var claims = RequestClaimHost(self)
     private lazy var clock = ClockWatch(self)
 
     private var effects: [NodeEffect] = []

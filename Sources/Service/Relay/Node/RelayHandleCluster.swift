@@ -1,4 +1,5 @@
 package import Cluster
+package import Coordination
 internal import EventLoop
 package import HTTP
 package import Node

@@ -1,0 +1,134 @@
+package import Primitives
+
+/// Decides the steps by which a request starts a broadcast, so that no duplicate queues mail even if the request has lost its claim
+/// on the list (`store.md`, 'Claims'). It does no I/O: the caller performs `step` and passes the outcome to `advance`.
+package struct BroadcastLaunch<Failure: Error>: Sendable {
+    /// Another broadcast to the same list, as this node's store describes it.
+    package struct Other: Sendable {
+        package let id: JournalID
+        let status: BroadcastStatus
+        /// The request's error if this broadcast turns out to have queued mail.
+        let conflict: Failure
+
+        package init(_ id: JournalID, _ status: BroadcastStatus, conflict: Failure) {
+            self.id = id
+            self.status = status
+            self.conflict = conflict
+        }
+    }
+
+    package enum Step: Sendable {
+        /// Pass a read barrier.
+        case catchUp
+        /// The outcome is `found`, with the list's unfinished broadcasts.
+        case listUnfinished
+        /// Write the broadcast's cancellation to a majority.
+        case cancelAbandoned(JournalID), confirmCancellation(JournalID)
+        /// The outcome is `status`.
+        case readStatus(of: Other, after: Duration, attempt: Int)
+        /// Fail if the request is a duplicate.
+        case check(includingUnstarted: Bool)
+        /// Write the new broadcast to a majority.
+        case store
+        /// Fail if the stored broadcast is a duplicate. Otherwise the outcome is `found`, with the cancelled broadcasts that it
+        /// would repeat if they had queued mail.
+        case recheck
+        case openJournal, setStarted, cancelOwn
+    }
+
+    package enum Outcome: Sendable {
+        case done
+        case found([Other])
+        case status(BroadcastStatus?)
+        /// No majority has confirmed a write, which may still take effect.
+        case unconfirmed(Failure)
+        case failed(Failure)
+    }
+
+    /// A cancelled broadcast gets 5 s to publish its final count.
+    private static var maximumReads: Int { 50 }
+    private static var readInterval: Duration { .milliseconds(100) }
+
+    private var steps: [Step]
+    private var isStored = false
+    package private(set) var failure: Failure?
+
+    /// - Parameter detectsAbandoned: Whether all nodes write the flag `started`, as they do from cluster version 3 on.
+    package init(isDryRun: Bool, detectsAbandoned: Bool) {
+        // Catch up, so that the duplicate check sees any broadcast that the previous holder of the claim started.
+        steps = [.catchUp]
+        if detectsAbandoned, !isDryRun { steps.append(.listUnfinished) }
+        // A dry run cannot cancel the broadcasts that never started, so they must not count as duplicates.
+        steps.append(.check(includingUnstarted: !detectsAbandoned))
+        // A paused node can lose its claim. If two nodes have each stored a broadcast, at least one's `recheck` sees the other's.
+        if !isDryRun { steps += [.store, .catchUp, .recheck, .openJournal, .setStarted] }
+    }
+
+    /// Nil once the request has ended, with or without a `failure`.
+    package var step: Step? { steps.first }
+
+    package mutating func advance(_ outcome: Outcome) {
+        switch (steps.removeFirst(), outcome) {
+        case (.setStarted, _):
+            // The flag keeps the next request from cancelling the broadcast. If this write fails, the journal's owner sets it.
+            break
+        case (.cancelOwn, .failed(let error)): failure = error
+        case (.cancelOwn, _):
+            // The cancellation replicates later if there is no majority now.
+            break
+        case (.store, .done): isStored = true
+        case (.store, .unconfirmed(let error)):
+            isStored = true
+            fail(error)
+        case (_, .failed(let error)), (_, .unconfirmed(let error)): fail(error)
+        case (.listUnfinished, .found(let others)):
+            // Their nodes died while starting them, and a retry must not be rejected as their duplicate.
+            let abandoned = others.filter { !$0.status.isStarted && !$0.status.isCancelled }
+            steps = abandoned.flatMap { [.cancelAbandoned($0.id)] + verification(of: $0) } + steps
+        case (.recheck, .found(let others)):
+            // The published count lags behind the journal, and the owner may not know of the cancellation yet.
+            let unfinished = others.filter { $0.status.finalCount == nil }
+            steps = unfinished.flatMap { [.confirmCancellation($0.id)] + verification(of: $0) } + steps
+        case (.readStatus(let other, _, let attempt), .status(let status)):
+            guard let status, status.isStarted, status.finalCount != 0 else { return }
+            guard status.finalCount == nil, attempt < Self.maximumReads else { return fail(other.conflict) }
+            steps.insert(.readStatus(of: other, after: Self.readInterval, attempt: attempt + 1), at: 0)
+        case (_, .done): break
+        case (let step, _): preconditionFailure("\(outcome) is no outcome of \(step)")
+        }
+    }
+
+    /// The steps that verify that a cancelled broadcast has queued no mail, and never will. See `StartAnnouncement`.
+    private func verification(of other: Other) -> [Step] {
+        [.catchUp, .readStatus(of: other, after: .zero, attempt: 1)]
+    }
+
+    private mutating func fail(_ error: Failure) {
+        failure = error
+        steps = isStored ? [.cancelOwn] : []
+    }
+}
+
+package struct BroadcastStatus: Sendable {
+    let isStarted: Bool
+    let isCancelled: Bool
+    /// The number of messages that the broadcast has queued; nil until it is finished.
+    let finalCount: Int?
+
+    package init(isStarted: Bool, isCancelled: Bool, finalCount: Int?) {
+        self.isStarted = isStarted
+        self.isCancelled = isCancelled
+        self.finalCount = finalCount
+    }
+}
+
+/// What the owner of a broadcast's journal has to do next before it may queue the first message.
+///
+/// A retried request cancels a broadcast that lacks the flag `started`. The request writes `cancelled` and the owner writes
+/// `started`; each then catches up, so at least one of them sees the other's flag.
+package enum StartAnnouncement: Sendable {
+    case setStarted, catchUp, complete
+
+    /// Call it when a majority has confirmed the step.
+    package mutating func advance() { self = self == .setStarted ? .catchUp : .complete }
+}

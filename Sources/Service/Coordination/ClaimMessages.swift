@@ -1,0 +1,58 @@
+internal import Primitives
+package import Store
+
+/// The first byte of a claim message and of its response. Admin API requests are JSON and begin with a brace.
+private let mark: UInt8 = 3
+
+/// Asks a peer to grant a name, or to release it.
+package struct ClaimMessage: Hashable, Sendable {
+    package static let releaseResponse = [mark]
+
+    package let name: String
+    /// Identifies one attempt of one request.
+    let token: UInt64
+    package let isRelease: Bool
+
+    package var encoded: [UInt8] {
+        var writer = ByteWriter()
+        writer.write(mark)
+        writer.write(UInt8(isRelease ? 1 : 0))
+        writer.write(token)
+        writer.writeString(name)
+        return writer.bytes
+    }
+}
+
+extension ClaimMessage {
+    /// Nil for any other kind of request.
+    package init?(_ bytes: [UInt8]) {
+        var reader = ByteReader(bytes)
+        guard (try? reader.read(UInt8.self)) == mark, let isRelease = try? reader.read(UInt8.self),
+            let token = try? reader.read(UInt64.self), let name = try? reader.readText()
+        else { return nil }
+        self.init(name: name, token: token, isRelease: isRelease != 0)
+    }
+}
+
+/// A peer's response to a request for a name.
+package struct ClaimVote: Hashable, Sendable {
+    let isGranted: Bool
+    /// The response that the peer has stored under the name.
+    let stored: StoreEntry?
+
+    package init(isGranted: Bool, stored: StoreEntry?) {
+        self.isGranted = isGranted
+        self.stored = stored
+    }
+
+    package init(_ bytes: [UInt8]) {
+        if bytes.count >= 2, bytes[0] == mark {
+            self.init(isGranted: bytes[1] == 1, stored: try? StoreExport.decode(Array(bytes[2...])).first)
+        } else {
+            // Older releases respond with an error. That counts as a grant, because they never hold claims.
+            self.init(isGranted: true, stored: nil)
+        }
+    }
+
+    package var encoded: [UInt8] { [mark, isGranted ? 1 : 0] + StoreExport.encode(stored.map { [$0] } ?? []) }
+}

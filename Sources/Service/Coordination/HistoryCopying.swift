@@ -1,0 +1,139 @@
+package import MailHistory
+package import Primitives
+
+/// Decides what a node compares and copies in each round, and in which order (`architecture.md`, 'History').
+///
+/// It does no I/O: the caller performs `step` and passes the outcome to `advance`. A round may be abandoned at any step.
+package struct HistoryCopying: Sendable {
+    /// Segments of one day that are copied from one node.
+    package struct Transfer: Sendable {
+        package let day: Int
+        package let source: String
+        package fileprivate(set) var journals: [String]
+    }
+
+    package enum Step: Sendable {
+        case exchangeErasures
+        /// The outcome is `segments`.
+        case listSegments(day: Int, nodes: [String])
+        /// The outcome is `totals`.
+        case fetchTotals(Transfer)
+        /// Fetch one page and store it. The outcome is `rows` or `rowsUnwanted`.
+        case copyRows(Transfer, after: Int64)
+        case storeTotals([SegmentTotals], day: Int, hasRows: Bool)
+        case markReplaced(QuarantinedFile)
+    }
+
+    package enum Outcome: Sendable {
+        case done
+        /// By node and journal.
+        case segments([String: [String: MailHistory.Position]])
+        /// At least one of the requested segments, in their order.
+        case totals([SegmentTotals])
+        case rows(next: Int64?)
+        /// This node keeps only the day's totals.
+        case rowsUnwanted
+    }
+
+    /// The most segments per request. The source node finds their rows in one pass over its file.
+    private static let segmentsPerPass = 64
+    /// Missing notes get this long to arrive through the event log before they trigger a copy.
+    private static let noteDelay = Duration.seconds(5)
+
+    /// The days that had enough copies, and need no comparison until their state changes. The key is whether all nodes took part in
+    /// the round, so that a peer's restart does not discard the results.
+    private var settled: [Bool: [Int: HistorySurvey.DayState]] = [:]
+    /// Each day's `CopyPlan.notes` from an earlier plan, and when that plan was made.
+    private var notes: [Int: (counts: [String: Int], since: Instant)] = [:]
+
+    private var survey: HistorySurvey?
+    private var uncomparedDays: ArraySlice<Int> = []
+    private var transfers: [Transfer] = []
+    /// The totals of the segments whose rows are being copied.
+    private var pendingTotals: [SegmentTotals] = []
+    private var replaceableFiles: ArraySlice<QuarantinedFile> = []
+
+    /// Nil once the round has ended.
+    package private(set) var step: Step?
+    /// Whether this round has copied anything. If so, another round has to confirm that nothing is missing.
+    package private(set) var hasCopied = false
+
+    package init() {}
+
+    /// The number of days of which this round has yet to request segments.
+    package var daysLeft: Int { Set(transfers.map(\.day)).count }
+
+    package mutating func beginRound(_ survey: HistorySurvey, quarantined: [QuarantinedFile], today: Int) {
+        let days = survey.days(today: today)
+        let unchanged = settled[survey.hasAllNodes, default: [:]].filter { day, state in
+            days.contains(day) && state == survey.state(of: day)
+        }
+        self.survey = survey
+        settled[survey.hasAllNodes] = unchanged
+        uncomparedDays = days.filter { unchanged[$0] == nil }[...]
+        replaceableFiles = quarantined.filter(survey.canReplace)[...]
+        transfers = []
+        hasCopied = false
+        // One peer may still have rows that another peer has erased.
+        step = .exchangeErasures
+    }
+
+    package mutating func advance(_ outcome: Outcome, at now: Instant) {
+        guard let survey, let completed = step else { preconditionFailure("no round is running") }
+        switch (completed, outcome) {
+        case (.listSegments(let day, _), .segments(let segments)):
+            plan(day, segments, survey, at: now)
+            step = takeNextStep(survey)
+        case (.fetchTotals(var transfer), .totals(let totals)):
+            // Totals are read before the rows and stored after them, so that they never count a row that is missing.
+            pendingTotals = totals
+            transfer.journals = totals.map(\.journal)
+            let rest = transfers[0].journals.drop { $0 != totals.last?.journal }.dropFirst()
+            if rest.isEmpty { transfers.removeFirst() } else { transfers[0].journals = Array(rest) }
+            step = .copyRows(transfer, after: -1)
+        case (.copyRows(let transfer, _), .rows(let next?)): step = .copyRows(transfer, after: next)
+        case (.copyRows(let transfer, _), .rows(nil)):
+            step = .storeTotals(pendingTotals, day: transfer.day, hasRows: true)
+        case (.copyRows(let transfer, _), .rowsUnwanted):
+            step = .storeTotals(pendingTotals, day: transfer.day, hasRows: false)
+        case (.storeTotals, .done):
+            pendingTotals = []
+            hasCopied = true
+            step = takeNextStep(survey)
+        case (.exchangeErasures, .done), (.markReplaced, .done): step = takeNextStep(survey)
+        default: preconditionFailure("\(outcome) is no outcome of \(completed)")
+        }
+    }
+
+    private mutating func takeNextStep(_ survey: HistorySurvey) -> Step? {
+        if let day = uncomparedDays.popFirst() {
+            return .listSegments(day: day, nodes: [survey.me] + survey.peers(having: day))
+        }
+        if var transfer = transfers.first {
+            transfer.journals = Array(transfer.journals.prefix(HistoryCopying.segmentsPerPass))
+            return .fetchTotals(transfer)
+        }
+        return hasCopied ? nil : replaceableFiles.popFirst().map(Step.markReplaced)
+    }
+
+    private mutating func plan(
+        _ day: Int, _ segments: [String: [String: MailHistory.Position]], _ survey: HistorySurvey, at now: Instant
+    ) {
+        let inventories = survey.overviews.map { node, overview in
+            CopyPlan.Inventory(node: node, segments: segments[node] ?? [:], reading: overview.reading)
+        }
+        let areNotesDue = notes[day].map { now - $0.since > HistoryCopying.noteDelay } ?? true
+        let plan = CopyPlan(
+            day: day, me: survey.me, inventories: inventories, copies: survey.copies,
+            earlierNotes: areNotesDue ? notes[day]?.counts ?? [:] : [:])
+        if plan.notes.isEmpty {
+            notes[day] = nil
+        } else if areNotesDue {
+            notes[day] = (plan.notes, now)
+        }
+        if plan.isSettled { settled[survey.hasAllNodes]?[day] = survey.state(of: day) }
+        transfers += plan.wanted.sorted { $0.key < $1.key }.map {
+            Transfer(day: day, source: $0.key, journals: $0.value)
+        }
+    }
+}

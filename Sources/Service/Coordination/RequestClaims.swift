@@ -1,0 +1,142 @@
+package import MailHistory
+package import Primitives
+
+/// A cluster-wide lock for a request that must run only once, such as one with an idempotency key.
+package struct RequestClaim: Sendable {
+    fileprivate let name: String
+    fileprivate let token: UInt64
+    fileprivate let voters: [ReplicaID]
+    /// The stored response, if a peer reports that an earlier request with the same `name` has already completed.
+    package fileprivate(set) var response: StoredResponse?
+}
+
+/// What a node currently knows about its peers.
+package protocol PeerLiveness {
+    var livePeers: [ReplicaID] { get }
+    var clusterSize: Int { get }
+    func incarnation(of peer: ReplicaID) -> UInt64?
+}
+
+/// Named cluster-wide locks, each granted to one request at a time by majority vote (`store.md`, 'Claims'). It does no I/O.
+package struct RequestClaims: Sendable {
+    package struct Request: Sendable {
+        package let id: Int
+        fileprivate let name: String
+        fileprivate let voters: [ReplicaID]?
+        fileprivate let deadline: Instant
+
+        /// - Parameter voters: The nodes to ask in a large cluster; nil for a majority of all nodes.
+        package init(id: Int, name: String, among voters: [ReplicaID]?, at now: Instant) {
+            self.id = id
+            self.name = name
+            self.voters = voters
+            deadline = now + RequestClaims.retryPeriod
+        }
+    }
+
+    package enum Action: Sendable {
+        /// Send the message, then call `count` with the response, or with nil after `voteTimeout`.
+        case requestVote(ClaimMessage, from: ReplicaID)
+        case sendRelease(ClaimMessage, to: ReplicaID)
+        /// Call `acquire` again.
+        case retry(Request, after: Duration)
+        /// The claim is nil if the request did not get it in time.
+        case finish(Request, RequestClaim?)
+    }
+
+    private struct Grant {
+        var token: UInt64
+        /// The peer process that holds the grant; nil if this process holds it.
+        var holder: (disk: ReplicaID, incarnation: UInt64?)?
+        var until: Instant
+
+        func isHolderAlive(_ peers: some PeerLiveness) -> Bool {
+            guard let (disk, incarnation) = holder else { return true }
+            return peers.livePeers.contains(disk) && peers.incarnation(of: disk) == incarnation
+        }
+    }
+
+    /// The votes in one attempt to acquire a claim.
+    private struct Ballot {
+        let request: Request
+        var claim: RequestClaim
+        var missingGrants: Int
+        var pendingVotes: Int
+    }
+
+    package static let voteTimeout = Duration.seconds(2)
+    /// A grant expires after this time, in case its release message was lost.
+    private static let lifetime = Duration.seconds(60)
+    private static let retryPeriod = Duration.seconds(10)
+
+    private var random: SeededRandom
+    private var grants: [String: Grant] = [:]
+    /// The undecided attempts, by token.
+    private var ballots: [UInt64: Ballot] = [:]
+    private var nextSweep = Instant(nanoseconds: 0)
+
+    package init(seed: UInt64) { random = SeededRandom(seed: seed) }
+
+    // MARK: Claiming
+
+    package mutating func acquire(_ request: Request, _ peers: some PeerLiveness, at now: Instant) -> [Action] {
+        guard now < request.deadline else { return [.finish(request, nil)] }
+        let message = ClaimMessage(name: request.name, token: random.next(), isRelease: false)
+        guard grant(message, to: nil, peers, at: now) else { return [backOff(request)] }
+        let voters = peers.livePeers.filter { request.voters?.contains($0) ?? true }
+        let claim = RequestClaim(name: message.name, token: message.token, voters: voters)
+        // Require no more votes than there are live peers. Without a majority, the journals decide whether to accept mail.
+        let needed = request.voters == nil ? min(peers.clusterSize / 2, voters.count) : voters.count
+        guard needed > 0 else { return [.finish(request, claim)] }
+        ballots[claim.token] = Ballot(request: request, claim: claim, missingGrants: needed, pendingVotes: voters.count)
+        return voters.map { .requestVote(message, from: $0) }
+    }
+
+    /// Decides as soon as enough peers have granted the claim, so that a stalled one delays nothing.
+    package mutating func count(_ vote: ClaimVote?, on message: ClaimMessage) -> [Action] {
+        guard var ballot = ballots.removeValue(forKey: message.token) else { return [] }
+        ballot.pendingVotes -= 1
+        if vote?.isGranted == true { ballot.missingGrants -= 1 }
+        if let entry = vote?.stored { ballot.claim.response = StoredResponse(entry) }
+        if ballot.missingGrants > 0, ballot.pendingVotes > 0 {
+            ballots[message.token] = ballot
+            return []
+        }
+        if ballot.missingGrants == 0 || ballot.claim.response != nil { return [.finish(ballot.request, ballot.claim)] }
+        return release(ballot.claim) + [backOff(ballot.request)]
+    }
+
+    package mutating func release(_ claim: RequestClaim) -> [Action] {
+        let message = ClaimMessage(name: claim.name, token: claim.token, isRelease: true)
+        revoke(message)
+        return claim.voters.map { .sendRelease(message, to: $0) }
+    }
+
+    /// The delay is random, so that two claimants that split the vote do not collide again.
+    private mutating func backOff(_ request: Request) -> Action {
+        .retry(request, after: .milliseconds(Int64.random(in: 10...100, using: &random)))
+    }
+
+    // MARK: Voting
+
+    /// Returns whether the name is now granted to the message's attempt. `peer` is nil for this node's own.
+    package mutating func grant(
+        _ message: ClaimMessage, to peer: ReplicaID?, _ peers: some PeerLiveness, at now: Instant
+    ) -> Bool {
+        if now >= nextSweep {
+            grants = grants.filter { now < $0.value.until }
+            nextSweep = now + RequestClaims.lifetime
+        }
+        if let grant = grants[message.name], now < grant.until, grant.isHolderAlive(peers) {
+            return grant.token == message.token
+        }
+        grants[message.name] = Grant(
+            token: message.token, holder: peer.map { ($0, peers.incarnation(of: $0)) },
+            until: now + RequestClaims.lifetime)
+        return true
+    }
+
+    package mutating func revoke(_ message: ClaimMessage) {
+        if grants[message.name]?.token == message.token { grants[message.name] = nil }
+    }
+}

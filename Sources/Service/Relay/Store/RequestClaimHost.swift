@@ -1,0 +1,72 @@
+internal import Coordination
+internal import EventLoop
+internal import MailHistory
+internal import Primitives
+internal import SQLiteDatabase
+internal import Store
+internal import Synchronization
+
+/// Connects `RequestClaims` to the peers, the clock and the stored responses. Confined to the loop.
+final class RequestClaimHost: PeerLiveness {
+    private unowned let host: NodeHost
+    private var claims = RequestClaims(seed: .random(in: 0 ... .max))
+    private var waiters: [Int: CheckedContinuation<RequestClaim?, Never>] = [:]
+    private var lastRequestID = 0
+
+    init(_ host: NodeHost) { self.host = host }
+
+    var livePeers: [ReplicaID] { host.livePeers }
+    var clusterSize: Int { host.clusterSize }
+    func incarnation(of peer: ReplicaID) -> UInt64? { host.peers?.incarnation(of: peer) }
+
+    func acquire(_ name: String, among voters: [ReplicaID]?) async -> RequestClaim? {
+        lastRequestID += 1
+        let now = Clock.instant()
+        let request = RequestClaims.Request(id: lastRequestID, name: name, among: voters, at: now)
+        return await withCheckedContinuation { waiter in
+            waiters[request.id] = waiter
+            perform(claims.acquire(request, self, at: now))
+        }
+    }
+
+    func release(_ claim: RequestClaim) { perform(claims.release(claim)) }
+
+    /// Responds to a claim message. Returns nil for any other request.
+    func answer(_ request: [UInt8], from peer: ReplicaID) async -> [UInt8]? {
+        guard let message = ClaimMessage(request) else { return nil }
+        if message.isRelease {
+            claims.revoke(message)
+            return ClaimMessage.releaseResponse
+        }
+        let isGranted = claims.grant(message, to: peer, self, at: Clock.instant())
+        // Read only after granting: the previous holder stored its response on a majority before it released the claim.
+        let stored = await host.stores.withLock { $0[.requests] }?.read { file throws(DatabaseError) in
+            try file.entries([message.name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
+        }
+        // The error can be dropped here, because the store logs it and `baton status` reports it.
+        return ClaimVote(isGranted: isGranted, stored: try? stored?.get().first).encoded
+    }
+
+    private func perform(_ actions: [RequestClaims.Action]) {
+        // The tasks keep the host alive.
+        let host = host
+        let timeout = RequestClaims.voteTimeout
+        for action in actions {
+            switch action {
+            case .requestVote(let message, let voter):
+                host.loop.spawnLocal { [self] in
+                    let response = await host.questions.ask(voter, message.encoded, timeout: timeout)
+                    perform(claims.count(response.map(ClaimVote.init), on: message))
+                }
+            case .sendRelease(let message, let voter):
+                host.loop.spawnLocal { _ = await host.questions.ask(voter, message.encoded, timeout: timeout) }
+            case .retry(let request, let delay):
+                host.loop.spawnLocal { [self] in
+                    guard await host.pause(delay) else { return perform([.finish(request, nil)]) }
+                    perform(claims.acquire(request, self, at: Clock.instant()))
+                }
+            case .finish(let request, let claim): waiters.removeValue(forKey: request.id)?.resume(returning: claim)
+            }
+        }
+    }
+}

@@ -17,7 +17,7 @@ extension Configuration {
     }
 
     /// This configuration with its upstreams, routes and bounce upstreams replaced by those of `other`.
-    package func withWays(of other: Configuration) -> Configuration {
+    package func withUpstreamsAndRoutes(of other: Configuration) -> Configuration {
         var new = self
         new.upstreams = other.upstreams
         new.routes = other.routes
@@ -26,7 +26,7 @@ extension Configuration {
     }
 
     /// The keys for upstreams and routes that differ in the new configuration.
-    package func changesOfWays(to new: Configuration) -> [String] {
+    package func upstreamAndRouteChanges(to new: Configuration) -> [String] {
         [
             upstreams != new.upstreams ? "upstreams" : nil, routes != new.routes ? "routes" : nil,
             delivery.bounces.upstreams != new.delivery.bounces.upstreams ? "delivery.bounces.upstreams" : nil,

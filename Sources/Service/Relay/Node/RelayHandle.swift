@@ -256,7 +256,7 @@ package final class RelayHandle: @unchecked Sendable {
     package func reload(
         _ file: Configuration, isCheck: Bool = false, with others: () async -> Void = {}
     ) async throws -> ReloadOutcome {
-        let new = await withPossibleWays(file)
+        let new = await withApplicableRoutes(file)
         let tls = try ClientTLS(new.smtp)
         let upstreams = try Deliveries.readTLS(new.upstreams)
         let secrets = try clusterSecrets(new)
@@ -284,7 +284,7 @@ package final class RelayHandle: @unchecked Sendable {
                 host.describe(description)
             }
         }.get()
-        let pending = configuration.changesForNextStart(to: file) + new.changesOfWays(to: file)
+        let pending = configuration.changesForNextStart(to: file) + new.upstreamAndRouteChanges(to: file)
         if isCheck { return ReloadOutcome(changed: [], restart: pending) }
         log.reload(new.log)
         mail?.reload(new.history)
@@ -294,10 +294,10 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     /// Keeps the current upstreams and routes if the new ones need a restart.
-    private func withPossibleWays(_ file: Configuration) async -> Configuration {
+    private func withApplicableRoutes(_ file: Configuration) async -> Configuration {
         let node = file.nodeConfiguration(in: directory)
         let isPossible = await onLoop { [host] in host.borrow { $0.canTake(node) } }
-        return isPossible ? file : file.withWays(of: presentConfiguration)
+        return isPossible ? file : file.withUpstreamsAndRoutes(of: presentConfiguration)
     }
 
     private func reloaded(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {

@@ -48,6 +48,7 @@ package struct Node: ~Copyable, Sendable {
     var router: Router
     var outbound: Outbound
     var egress = Egress()
+    var transfers = Transfers()
     var shared: SharedState
     var statistics = Statistics()
     var flow = RecentFlow()
@@ -63,7 +64,7 @@ package struct Node: ~Copyable, Sendable {
         identifiers = ULIDGenerator(seed: configuration.seed ^ 0x5bd1_e995)
         began = now.instant
         present = now
-        inbound = Inbound(repeats: Repeats(at: now.instant))
+        inbound = Inbound(repeats: WaitingRepeats(at: now.instant), keys: KeyLookups(me: configuration.replica))
         shared = SharedState(configuration, at: now.instant)
         cluster = ClusterNode(settings: ClusterSettings(configuration), at: now.instant)
         router = Router(
@@ -101,14 +102,14 @@ package struct Node: ~Copyable, Sendable {
         case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer, now, &effects)
         case .cluster(.versionActive(let version)): versionHeard(version, now, &effects)
         case .cluster(.disconnected(let peer, let end)):
-            inbound.repeats.accepts.doubt(peer)
+            inbound.accepts.doubt(peer)
             run(.disconnected(peer, end), now, &effects)
             lostConnection(to: peer, end, now, &effects)
             reviewKeyDirectory(now, &effects)
         case .cluster(.greeted(let peer, let incarnation)):
             // The peer's previous process may have died without closing its connection.
-            if cluster.isRestart(peer, incarnation) { inbound.repeats.accepts.doubt(peer) }
-            inbound.repeats.lostPeers[peer] = nil
+            if cluster.isRestart(peer, incarnation) { inbound.accepts.doubt(peer) }
+            inbound.reports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             shared.routing.next = now.instant
             run(.greeted(peer, incarnation: incarnation), now, &effects)
@@ -174,7 +175,7 @@ package struct Node: ~Copyable, Sendable {
         case .tick: tick(now, &effects)
         }
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations(now, &effects) }
-        if !inbound.repeats.waiting.isEmpty, now.instant >= inbound.repeats.nextReview { reviewRepeats(now, &effects) }
+        if inbound.repeats.beginReview(at: now.instant) { reviewRepeats(now, &effects) }
         switch state {
         case .draining, .drained, .stalled: handOver(now, &effects)
         case .serving where journals.current == nil && journals.upcoming == nil: moveOn(now, &effects)
@@ -190,9 +191,9 @@ package struct Node: ~Copyable, Sendable {
             if let at, next.map({ at < $0 }) ?? true { next = at }
         }
         consider(inbound.arrivals.uncommitted.first?.deadline)
-        if !inbound.repeats.waiting.isEmpty { consider(inbound.repeats.nextReview) }
-        consider(inbound.keys.deadlines.first?.at)
-        for lost in inbound.repeats.lostPeers.values { consider(lost.end) }
+        consider(inbound.repeats.nextDeadline)
+        consider(inbound.keys.nextDeadline)
+        consider(inbound.reports.nextDeadline)
         guard storage.recovery.isOver else { return next }
         consider(cluster.deadline(at: present.instant))
         if draining.isPaused { consider(present.instant) }
@@ -233,7 +234,7 @@ package struct Node: ~Copyable, Sendable {
         reviewEgress(now, &effects)
         expireAccepts(now, &effects)
         doubtSilentPeers(now, &effects)
-        inbound.forgetLostPeers(now)
+        inbound.reports.tick(at: now.instant)
         expireKeyLookups(now, &effects)
         if cluster.sweptAt == now.instant { reviewKeyDirectory(now, &effects) }
         reviewCompaction(now, &effects)

@@ -264,15 +264,9 @@ extension Node {
                 let ticket = queue[first.key].ticket.take()
             else { continue }
             effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
-            inbound.repeats.accepts.forget(queue[first.key].id)
+            inbound.accepts.forget(queue[first.key].id)
             appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason, now, &effects)
         }
-    }
-
-    func content(of message: borrowing Message) -> ContentReference {
-        let segment = queue.segments.segment(message.segment)
-        return ContentReference(
-            journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0, runs: message.runs)
     }
 }
 

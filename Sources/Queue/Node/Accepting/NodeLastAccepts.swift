@@ -2,18 +2,6 @@ internal import Cluster
 internal import Journal
 internal import Primitives
 
-/// Tracks the exchange of recent accepts after a peer has disconnected.
-struct LostPeer: Sendable {
-    /// New mail waits until this time for the other nodes' reports. Nil if mail need not wait, for example because only other nodes
-    /// lost their connection to the peer.
-    var deadline: Instant?
-    /// When this entry expires.
-    var end: Instant
-    /// The nodes that have reported the lost peer's accepts to this node, and those that this node has reported to.
-    var heardFrom: Set<ReplicaID> = []
-    var told: Set<ReplicaID> = []
-}
-
 /// Exchanges the last accepts of a lost node, so that resubmissions are recognised.
 ///
 /// The lost node's clients resubmit within milliseconds, to whichever node the load balancer chooses. That node may
@@ -23,8 +11,6 @@ struct LostPeer: Sendable {
 extension Node {
     /// The gossip key by which a node announces that it supports this exchange.
     static let lastAcceptsKey = "last-accepts"
-    /// The longest time that new mail waits for the other nodes' reports, which normally take one round trip.
-    private static let lastAcceptsTimeout = Duration.milliseconds(500)
     /// The most accepts in one report. The newest are chosen.
     static let maximumReportedAccepts = 20_000
 
@@ -32,21 +18,15 @@ extension Node {
     mutating func lostConnection(
         to peer: ReplicaID, _ end: ProcessWatch.End, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        var lost = inbound.repeats.lostPeers[peer] ?? lostPeer(now)
-        lost.end = now.instant + Node.lastAcceptsTimeout
-        // If the connection timed out instead, the peer's clients resubmitted long ago, so new mail need not wait.
-        if end == .endOfFile || end == .reset { lost.deadline = lost.end }
-        inbound.repeats.lostPeers[peer] = lost
+        inbound.reports.recordLoss(of: peer, isSudden: end == .endOfFile || end == .reset, at: now.instant)
         reportAcceptsOfLost(peer, now, &effects)
     }
 
-    /// Reports a lost peer's last accepts to each node once. That includes any node that has sent a report itself, because a node
-    /// that has just started may not yet have announced by gossip that it supports this exchange.
+    /// Reports a lost peer's last accepts to each node once.
     private mutating func reportAcceptsOfLost(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let lost = inbound.repeats.lostPeers[peer], !cluster.isConnected(peer) else { return }
-        let others = lost.heardFrom.union(acceptReportPeers).subtracting(lost.told).subtracting([peer])
-        inbound.repeats.lostPeers[peer]?.told.formUnion(others)
-        send(others.sorted(), of: lastAccepts(of: peer, now), by: peer, &effects)
+        guard !cluster.isConnected(peer) else { return }
+        let others = inbound.reports.takeRecipients(ofReportOn: peer, among: acceptReportPeers)
+        send(others, of: lastAccepts(of: peer, now), by: peer, &effects)
     }
 
     /// Reports the last accepts of a silent peer, whose clients a load balancer may have sent elsewhere.
@@ -57,15 +37,15 @@ extension Node {
     /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
     /// journal's next owner may have their messages.
     mutating func reportLastAccepts(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let last = inbound.repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { $0.journal == id }
+        let last = inbound.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { $0.journal == id }
         guard !last.isEmpty else { return }
         send(acceptReportPeers, of: last, by: configuration.replica, &effects)
     }
 
     /// A client disconnected before it got its reply, so all nodes must expect it to resubmit the message.
     mutating func submitterGone(_ id: MessageID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let me = inbound.repeats.accepts.number(of: configuration.replica)
-        let unheard = inbound.repeats.accepts.doubt(id, acceptedBy: me)
+        let me = inbound.accepts.number(of: configuration.replica)
+        let unheard = inbound.accepts.doubt(id, acceptedBy: me)
         if let unheard { send(acceptReportPeers, of: [unheard], by: configuration.replica, &effects) }
         // The resubmission may still reach a node that does not recognise it.
         if let journal = queue.key(of: id).map({ queue[$0].journal }) ?? unheard?.journal {
@@ -77,7 +57,7 @@ extension Node {
 
     /// After a takeover, confirms the journal's recent accepts to the other nodes.
     mutating func confirmAccepts(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        let last = inbound.repeats.accepts.counted(RecentAccepts.memory, at: now.instant) { $0.journal == id }
+        let last = inbound.accepts.counted(RecentAccepts.memory, at: now.instant) { $0.journal == id }
         let messages = last.suffix(Node.maximumReportedAccepts).map { TakenMessage($0, at: now.instant) }
         send(messages, takenIn: id, to: acceptReportPeers, &effects)
     }
@@ -99,10 +79,8 @@ extension Node {
         _ effects: inout [NodeEffect]
     ) {
         // Keep the fingerprints for two leases: by then another node has taken over the accepter's journals.
-        inbound.repeats.accepts.hear(of: fingerprints, at: now.instant, until: now.instant + configuration.lease * 2)
-        var lost = inbound.repeats.lostPeers[accepter] ?? lostPeer(now)
-        lost.heardFrom.insert(peer)
-        inbound.repeats.lostPeers[accepter] = lost
+        inbound.accepts.hear(of: fingerprints, at: now.instant, until: now.instant + configuration.lease * 2)
+        inbound.reports.recordReport(on: accepter, from: peer, at: now.instant)
         reportAcceptsOfLost(accepter, now, &effects)
     }
 
@@ -110,7 +88,7 @@ extension Node {
         _ messages: [TakenMessage], in journal: JournalID, _ now: Now, _ effects: inout [NodeEffect]
     ) {
         for message in messages {
-            inbound.repeats.accepts.count(
+            inbound.accepts.count(
                 RecentAccepts.Entry(
                     fingerprint: message.fingerprint, id: message.id, journal: journal, end: 0,
                     at: now.instant + (.zero - message.age), isKnownCommitted: true))
@@ -120,11 +98,9 @@ extension Node {
 
     // MARK: Helpers
 
-    private func lostPeer(_ now: Now) -> LostPeer { LostPeer(end: now.instant + Node.lastAcceptsTimeout) }
-
     private mutating func lastAccepts(of peer: ReplicaID, _ now: Now) -> [RecentAccepts.Entry] {
-        let accepter = inbound.repeats.accepts.number(of: peer)
-        return inbound.repeats.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { [journals] entry in
+        let accepter = inbound.accepts.number(of: peer)
+        return inbound.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { [journals] entry in
             journals[entry.journal]?.accepter == accepter
         }
     }
@@ -145,21 +121,19 @@ extension Node {
 
     /// Whether another node may still have to report accepts of a lost node to this one.
     mutating func awaitsAcceptReports(at now: Now) -> Bool {
-        if !inbound.repeats.unsettled.isEmpty, hasUnsettledJournals(now) { return true }
-        return inbound.repeats.lostPeers.contains { peer, lost in
-            lost.deadline.map { now.instant < $0 } ?? false
-                && acceptReportPeers.contains { $0 != peer && !lost.heardFrom.contains($0) }
-        }
+        if !inbound.reports.unsettled.isEmpty, hasUnsettledJournals(now) { return true }
+        return inbound.reports.hasLostPeers && inbound.reports.awaitsReport(from: acceptReportPeers, at: now.instant)
     }
 
     /// Whether a journal in `unsettled` still awaits a takeover. After a full cluster outage, the last accepts of a node that
     /// starts late are only on its own disk. A takeover either copies them here or discards them.
     private mutating func hasUnsettledJournals(_ now: Now) -> Bool {
         let isOverdue = now.instant - began > configuration.lease * 2
-        inbound.repeats.unsettled = inbound.repeats.unsettled.filter { id in
-            !isOverdue && journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
+        for id in inbound.reports.unsettled {
+            let awaitsTakeover = journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
+            if isOverdue || !awaitsTakeover { inbound.reports.settle(id) }
         }
-        return !inbound.repeats.unsettled.isEmpty
+        return !inbound.reports.unsettled.isEmpty
     }
 }
 

@@ -74,7 +74,7 @@ extension Node {
     /// Requires a fully read journal, so that the cursor is known, and a committed takeover, so that the cursor is final.
     private func mayProduce(into id: JournalID) -> Bool {
         state == .serving && journals.hasProducer(id) && isActive(id) && !journals.isScanned(id)
-            && !egress.isPaused(id)
+            && !transfers.isPaused(id)
     }
 
     private func isInFlight(_ key: MessageKey, _ now: Now) -> Bool {
@@ -89,7 +89,7 @@ extension Node {
     }
 
     /// Whether the journal's messages must not be delivered now.
-    func isPaused(_ id: JournalID) -> Bool { egress.isPaused(id) || journals.isPaused(id) }
+    func isPaused(_ id: JournalID) -> Bool { transfers.isPaused(id) || journals.isPaused(id) }
 
     mutating func handle(_ request: ProducerRequest, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]) {
         if let refusal = refusal(of: request, now) { return effects.append(.recorded(ticket, refused: refusal)) }

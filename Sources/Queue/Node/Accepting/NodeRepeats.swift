@@ -3,34 +3,8 @@ internal import Journal
 internal import Primitives
 internal import SMTP
 
-/// A possible resubmission that waits until it is known whether the original was committed.
-struct RepeatedSubmission: Sendable {
-    let ticket: Ticket
-    let submission: Submission
-    let fingerprint: Fingerprint
-    let deadline: Instant
-}
-
-struct Repeats: Sendable {
-    var accepts = RecentAccepts()
-    /// The submissions that wait to learn whether their originals were committed. They are next checked at `nextReview`.
-    var waiting: [RepeatedSubmission] = []
-    var nextReview: Instant
-    /// Peers that have just disconnected.
-    var lostPeers: [ReplicaID: LostPeer] = [:]
-    /// Journals that were accepting mail before this process started. Other copies may end with accepts that this one lacks.
-    var unsettled: [JournalID] = []
-
-    init(at now: Instant) { nextReview = now }
-}
-
 /// Recognises messages that clients resubmit because they never received the 250 (`RecentAccepts`).
 extension Node {
-    /// How long a resubmission waits for the original's journal to get an owner. It is then accepted as new, because a
-    /// duplicate is better than a lost message.
-    static let repeatTimeout = Duration.seconds(10)
-    /// Thousands of submissions may wait, so they are not reviewed after every event.
-    private static let reviewInterval = Duration.milliseconds(5)
     /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
     private static let silentParts = 3
 
@@ -47,25 +21,25 @@ extension Node {
         let age = min(max(.zero, present.wall - record.time), RecentAccepts.memory)
         let entry = RecentAccepts.Entry(
             fingerprint: fingerprint, id: record.id, journal: id, end: end, at: present.instant + (.zero - age))
-        inbound.repeats.accepts.note(entry, by: accepter, isDoubted: isDoubted)
+        inbound.accepts.note(entry, by: accepter, isDoubted: isDoubted)
         guard age < RecentAccepts.memory, mayWrite(4), !has(.twinUnlisted) else { return false }
-        return inbound.repeats.accepts.twins.add(entry, messageID: record.messageIDField)
+        return inbound.accepts.twins.add(entry, messageID: record.messageIDField)
     }
 
     /// Forgets the accepts that were truncated from this node's copy of a journal.
     mutating func forgetAccepts(of id: JournalID, beyond end: UInt64) {
         guard let held = journals[id], held.notedUpTo > end else { return }
         journals[id]?.notedUpTo = end
-        inbound.repeats.accepts.cut(id, to: end)
+        inbound.accepts.cut(id, to: end)
     }
 
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.
     mutating func doubtSilentPeers(_ now: Now, _ effects: inout [NodeEffect]) {
-        for peer in inbound.repeats.accepts.trusted where peer != configuration.replica {
+        for peer in inbound.accepts.trusted where peer != configuration.replica {
             let silence = cluster.gossip.silence(of: peer, at: now.instant)
             guard silence.map({ $0 > configuration.lease / 8 * Node.silentParts }) ?? true else { continue }
-            inbound.repeats.accepts.doubt(peer)
+            inbound.accepts.doubt(peer)
             reportAcceptsOfSilent(peer, now, &effects)
         }
     }
@@ -78,18 +52,15 @@ extension Node {
         _ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
-        if let first = inbound.repeats.accepts.first(fingerprint, at: now.instant) {
+        if let first = inbound.accepts.first(fingerprint, at: now.instant) {
             if isTaken(first) {
                 answerRepeated(ticket, submission, first.id, now, &effects)
                 return true
             }
-        } else if !inbound.repeats.accepts.isHeardOf(fingerprint, at: now.instant), !awaitsAcceptReports(at: now) {
+        } else if !inbound.accepts.isHeardOf(fingerprint, at: now.instant), !awaitsAcceptReports(at: now) {
             return false
         }
-        inbound.repeats.waiting.append(
-            RepeatedSubmission(
-                ticket: ticket, submission: submission, fingerprint: fingerprint,
-                deadline: now.instant + Node.repeatTimeout))
+        inbound.repeats.add(ticket, submission, fingerprint, at: now.instant)
         return true
     }
 
@@ -110,18 +81,15 @@ extension Node {
 
     /// Answers or accepts the waiting submissions that can be decided now.
     mutating func reviewRepeats(_ now: Now, _ effects: inout [NodeEffect]) {
-        inbound.repeats.nextReview = now.instant + Node.reviewInterval
         if awaitsAcceptReports(at: now) { return }
-        let waiting = inbound.repeats.waiting
-        inbound.repeats.waiting = []
-        for repeated in waiting {
-            let first = inbound.repeats.accepts.first(repeated.fingerprint, at: now.instant)
+        for repeated in inbound.repeats.takeAll() {
+            let first = inbound.accepts.first(repeated.fingerprint, at: now.instant)
             if let first, isTaken(first) {
                 answerRepeated(repeated.ticket, repeated.submission, first.id, now, &effects)
             } else if repeated.deadline > now.instant,
-                first != nil || inbound.repeats.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
+                first != nil || inbound.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
             {
-                inbound.repeats.waiting.append(repeated)
+                inbound.repeats.putBack(repeated)
             } else {
                 accept(repeated.ticket, repeated.submission, now, &effects)
             }

@@ -33,4 +33,13 @@ struct Lanes: ~Copyable, @unchecked Sendable {
         precondition(index >= 0 && index < count)
         return lanes + index
     }
+
+    /// The upstreams with an idle connection that could take any message.
+    var idleMask: Router.Mask {
+        indices.reduce(0) { self[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
+    }
+
+    func mask(of upstreams: [String]) -> Router.Mask {
+        upstreams.compactMap { index(of: $0) }.reduce(0) { $0 | Router.Mask.only($1) }
+    }
 }

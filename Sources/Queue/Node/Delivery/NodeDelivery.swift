@@ -205,7 +205,7 @@ extension Node {
             .transact(
                 id,
                 queue[message].transaction(
-                    transaction, attempt: attempt, to: recipients, content: content(of: queue[message]),
+                    transaction, attempt: attempt, to: recipients, content: queue.content(of: queue[message]),
                     senderOfReports: senderOfReports)))
         if has(.dotWithoutAttempt) { effects.append(.attemptCommitted(id, transaction: transaction)) }
     }

@@ -38,7 +38,7 @@ extension Node {
             if isInterrupted { queue[settlement.message].hasWarned = true }
         }
         guard settlement.needsNotice else { return write(settlement, original: [], now, &effects) }
-        let content = content(of: queue[settlement.message])
+        let content = queue.content(of: queue[settlement.message])
         if settlement.verdicts.count <= Settlement.recipientsPerBatch, let frame = content.frame,
             let run = content.runs.first, run.offset >= content.frameOffset,
             run.offset - content.frameOffset + UInt64(run.count) <= UInt64(frame.count)
@@ -56,7 +56,7 @@ extension Node {
         let ticket = self.ticket()
         outbound.settling[ticket] = settlement
         let limit = quotedLimit(settlement)
-        effects.append(.readContent(ticket, content(of: queue[settlement.message]), limit: limit))
+        effects.append(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
 
     mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?, _ now: Now, _ effects: inout [NodeEffect]) {

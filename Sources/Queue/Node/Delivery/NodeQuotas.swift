@@ -35,21 +35,6 @@ extension Node {
         }
     }
 
-    /// Reports that mail waits for quota. Such mail is retried within twice `quotaRetry`, which keeps the problem active.
-    func quotaProblem(_ lane: Int, at now: Now) -> Problem? {
-        guard let (provider, time) = outbound.lanes[lane].lackedQuota, now.instant - time < Node.quotaRetry * 3,
-            router.isQuotaExhausted(upstream: lane, provider: provider, recipients: 1, priority: 0)
-        else { return nil }
-        let name = outbound.lanes[lane].upstream.name
-        let isRolling = router.limits.isRollingQuotaSpent(upstream: lane, provider: provider)
-        let end = isRolling ? "earlier mail is 24 to 25 hours old" : "the next day (UTC)"
-        return Problem(
-            .upstreamQuotaSpent, severity: .degraded, subject: name, summary: "\(name) has reached a daily limit",
-            effect: "mail that has no other upstream waits until \(end)",
-            baton: "uses the other upstreams of its routes",
-            you: "see which limit: baton upstreams show \(name)  ·  to send more, raise it, then: baton reload")
-    }
-
     private func lacksQuota(_ key: JobKey, _ lane: Int) -> Bool {
         router.isQuotaExhausted(
             upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),

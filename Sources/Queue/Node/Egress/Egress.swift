@@ -1,11 +1,12 @@
+internal import Cluster
 internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// What a node tracks in order to get mail delivered that only its peers can deliver (`protocol.md`, 'Egress failover').
+/// The upstreams that this node cannot use, the mail that they strand, and the peers that can use them (`protocol.md`, 'Egress failover').
 struct Egress: Sendable {
     /// What is known about one upstream, in addition to its health.
-    struct Path: Sendable {
+    private struct Path: Sendable {
         /// When the upstream first denied this node access since the last delivery through it.
         var deniedSince: Instant?
         /// The number of denials since then, and the last one.
@@ -20,48 +21,213 @@ struct Egress: Sendable {
         var probes = 0
     }
 
-    /// A journal that is being handed over.
-    struct Transfer: Sendable {
-        let successor: ReplicaID
-        /// When new deliveries from the journal were paused; nil while it is still being sealed or copied to the successor.
-        var pausedSince: Instant?
-    }
-
-    /// The takeovers of a journal since its last delivery. Every replica derives this from the frames.
-    struct Turnover: Sendable {
-        var takeovers = 0
-        /// When each former owner lost the journal, by node name.
-        var formerOwners: [String: Instant] = [:]
-    }
-
-    var paths: [Int: Path] = [:]
+    private var paths: [Int: Path] = [:]
     /// The upstreams that this node cannot use.
-    var faulty: Router.Mask = 0
+    private(set) var faulty: Router.Mask = 0
     /// Per journal and faulty upstream, the message deferred there most recently. It serves as a sample of all such messages.
-    var deferred: [JournalID: [Int: MessageKey]] = [:]
-    var transfers: [JournalID: Transfer] = [:]
-    var turnover: [JournalID: Turnover] = [:]
+    private var deferred: [JournalID: [Int: MessageKey]] = [:]
     /// The last report of each peer. Older versions publish none.
-    var reports: [ReplicaID: EgressReport] = [:]
-    /// The nominations for journals that this node has just released.
-    var released: [(nomination: EgressReport.Nomination, at: Instant)] = []
-    /// The latest nomination for each journal, kept until this node has taken the journal over and retried its stranded mail.
-    var offers: [JournalID: EgressReport.Nomination] = [:]
-    /// The epoch of the last nomination whose mail this node retried.
-    var retriedEpochs: [JournalID: UInt64] = [:]
-    var nextReview = Instant(nanoseconds: .min)
+    private var reports: [ReplicaID: EgressReport] = [:]
 
-    /// Whether the journal starts no deliveries, because it is about to be released.
-    func isPaused(_ id: JournalID) -> Bool { !transfers.isEmpty && transfers[id]?.pausedSince != nil }
+    private var nextReview = Instant(nanoseconds: .min)
 
-    mutating func noteTakeover(of id: JournalID, from owner: String, at now: Instant) {
-        turnover[id, default: Turnover()].takeovers += 1
-        turnover[id]?.formerOwners[owner] = now
+    /// A peer's contact counts only if it came this long after the fault began: an earlier one may already have been in flight.
+    private static let contactMargin = Duration.seconds(1)
+    /// How long a fault lasts before peers are asked. It exceeds `contactMargin`, so that a peer's first probe counts.
+    private static let requestDelay = Duration.milliseconds(1500)
+    /// A peer's contact with the upstream that is older than this does not justify a handover.
+    private static let contactLifetime = Duration.seconds(10)
+    /// How long a peer must have been able to use the upstream before a handover. When an outage ends, a peer may get through
+    /// first, but this node's own probe follows within a second.
+    private static let confirmationTime = Duration.seconds(2)
+    /// The interval between probes on a peer's behalf. It doubles four times while the request stays open.
+    private static let probeInterval = Duration.seconds(3)
+    /// A probe cannot show whether an upstream would relay for a peer, so each peer gets the journal at most once in this interval.
+    /// The interval exceeds the hour after which an owner concludes that the upstream refuses the message itself.
+    private static let deniedTurnInterval = Duration.hours(2)
+    /// Like `deniedTurnInterval`, for direct delivery, where the peer's contact may have been with another domain.
+    private static let directTurnInterval = Duration.minutes(10)
+
+    /// Returns false if no review is due.
+    mutating func beginReview(every interval: Duration, at now: Instant) -> Bool {
+        guard now >= nextReview else { return false }
+        nextReview = now + interval
+        return true
     }
 
-    mutating func forget(_ id: JournalID) {
-        turnover[id] = nil
-        offers[id] = nil
-        retriedEpochs[id] = nil
+    // MARK: This node's faults
+
+    /// Records that the upstream (with direct delivery, `domain`) denied this node relaying, blocked it or dropped its session.
+    mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String, _ router: Router, at now: Instant) {
+        if deniedSince(lane, router) == nil {
+            paths[lane, default: Path()].deniedSince = now
+            paths[lane]?.denials = 0
+        }
+        paths[lane]?.denials += 1
+        paths[lane]?.lastDenial = (reply, now)
+        paths[lane]?.failedDomain = domain
+        faulty |= Router.Mask.only(lane)
+    }
+
+    /// Reports an upstream that keeps denying this node's transactions although a peer can use it.
+    func denialProblem(_ lane: Int, peers: [ReplicaID], _ router: Router, at now: Now) -> Problem? {
+        guard deniedSince(lane, router) != nil, router.upstreams[lane].kind != .mx, let path = paths[lane],
+            path.denials >= 3, let denial = path.lastDenial, now.instant - denial.at < .minutes(5),
+            peers.contains(where: { canUse($0, lane, router, now) })
+        else { return nil }
+        let name = router.upstreams[lane].name
+        return Problem(
+            .upstreamUnreachableHere, severity: .warning,
+            summary: "\(name) refused the last \(path.denials) attempts from this node", says: denial.reply.description,
+            effect: "this node's mail uses the other upstreams, or is delayed by a few seconds",
+            baton: "hands mail that has no other upstream to another node",
+            you: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
+    }
+
+    private func deniedSince(_ lane: Int, _ router: Router) -> Instant? {
+        guard let since = paths[lane]?.deniedSince, !router.monitor.results[lane].hasDelivered(since: since)
+        else { return nil }
+        return since
+    }
+
+    private func faultySince(_ lane: Int, _ router: Router) -> Instant? {
+        guard !router.monitor.health[lane].isOff else { return nil }
+        if case .down(let since, _) = router.monitor.health[lane].condition { return since }
+        return deniedSince(lane, router)
+    }
+
+    mutating func updateFaults(_ router: Router) {
+        faulty = 0
+        for lane in router.upstreams.indices where faultySince(lane, router) != nil { faulty |= .only(lane) }
+    }
+
+    /// Tracks since when one of these peers has been able to use each faulty upstream.
+    mutating func confirmFaults(by peers: [ReplicaID], _ router: Router, _ now: Now) {
+        for lane in router.upstreams.indices {
+            let isConfirmed = faulty.has(upstream: lane) && peers.contains { hasJustUsed($0, lane, router, now) }
+            let since = isConfirmed ? paths[lane]?.confirmedSince ?? now.instant : nil
+            paths[lane, default: Path()].confirmedSince = since
+        }
+    }
+
+    // MARK: Stranded mail
+
+    mutating func recordDeferral(of key: MessageKey, in journal: JournalID, at lane: Int) {
+        assert(faulty.has(upstream: lane))
+        deferred[journal, default: [:]][lane] = key
+    }
+
+    func deferringUpstreams(of id: JournalID) -> [Int] { (deferred[id] ?? [:]).keys.sorted() }
+
+    /// For each journal with stranded mail, the faulty upstreams that it waits for.
+    mutating func strandedUpstreams(stalled: [JournalID: Router.Mask], _ queue: borrowing MessageQueue) -> [JournalID:
+        Router.Mask]
+    {
+        var stranded = stalled
+        for (id, messages) in deferred {
+            let waiting = messages.filter {
+                faulty.has(upstream: $0.key) && queue.contains($0.value) && !queue[$0.value].isOnlyKept
+            }
+            deferred[id] = waiting.isEmpty ? nil : waiting
+            for lane in waiting.keys { stranded[id, default: 0] |= Router.Mask.only(lane) }
+        }
+        return stranded.mapValues { $0 & faulty }.filter { $0.value != 0 }
+    }
+
+    func requests(for upstreams: Router.Mask, _ router: Router, _ now: Now) -> [EgressReport.Request] {
+        router.upstreams.indices.compactMap { lane in
+            guard upstreams.has(upstream: lane), let since = faultySince(lane, router),
+                now.instant - since >= Self.requestDelay
+            else { return nil }
+            return EgressReport.Request(
+                upstream: router.upstreams[lane].name, domain: paths[lane]?.failedDomain ?? "")
+        }
+    }
+
+    // MARK: What peers can do
+
+    /// - Parameter report: Nil if it cannot be read. The peer is then treated like an older version.
+    mutating func receive(_ report: EgressReport?, from peer: ReplicaID) { reports[peer] = report }
+
+    /// A peer may have been forgotten, or restarted with an older version.
+    mutating func dropReports(missingFrom gossip: Gossip) {
+        reports = reports.filter { gossip.value(EgressReport.key, of: $0.key) != nil }
+    }
+
+    func hasReport(from peer: ReplicaID) -> Bool { reports[peer] != nil }
+
+    func canUse(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let since = faultySince(lane, router),
+            let contact = router.monitor.health[lane].lastContact(of: peer.node)
+        else { return false }
+        // If this node cannot connect at all, accept even a peer that was denied access: the denial may affect only some mail.
+        return contact > since + Self.contactMargin
+            && (router.monitor.health[lane].condition != .up || !isDenied(peer, lane, router))
+    }
+
+    /// Whether the peer has itself reported stranded mail for the upstream.
+    private func isDenied(_ peer: ReplicaID, _ lane: Int, _ router: Router) -> Bool {
+        request(of: peer, for: lane, router) != nil
+    }
+
+    private func hasJustUsed(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let contact = router.monitor.health[lane].lastContact(of: peer.node) else { return false }
+        return now.instant - contact < Self.contactLifetime && canUse(peer, lane, router, now)
+    }
+
+    /// Whether the evidence suffices to start handing this upstream's mail to the peer.
+    private func isProvenCapable(_ peer: ReplicaID, _ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let since = paths[lane]?.confirmedSince else { return false }
+        return now.instant - since >= Self.confirmationTime && hasJustUsed(peer, lane, router, now)
+    }
+
+    func request(of peer: ReplicaID, for lane: Int, _ router: Router) -> EgressReport.Request? {
+        let name = router.upstreams[lane].name
+        return reports[peer]?.requests.first { $0.upstream == name }
+    }
+
+    /// Among the capable peers, prefers one that has not already owned the journal without delivering, then one without stranded
+    /// mail, then one that can pass the journal on, then a replica. Rendezvous hashing spreads journals over equal candidates.
+    ///
+    /// - Parameter turns: When each former owner lost the journal.
+    func successor(
+        for id: JournalID, replicas: [ReplicaID], strandedAt lanes: [Int], among peers: [ReplicaID],
+        turns: [String: Instant], _ router: Router, _ now: Now
+    ) -> ReplicaID? {
+        // A journal with a single replica never gains more.
+        guard replicas.count > 1 else { return nil }
+        let capable = peers.filter { peer in
+            lanes.contains { lane in
+                isProvenCapable(peer, lane, router, now) && mayHaveTurn(at: lane, after: turns[peer.node], router, now)
+            }
+        }
+        func rank(_ peer: ReplicaID) -> (Int64, Int, Int, Int) {
+            let lastTurn = turns[peer.node]?.nanoseconds ?? .min
+            let faults = lanes.count { isDenied(peer, $0, router) }
+            return (lastTurn, faults, reports[peer] == nil ? 1 : 0, replicas.contains(peer) ? 0 : 1)
+        }
+        return WhoClaims.order(capable, for: id).min { rank($0) < rank($1) }
+    }
+
+    private func mayHaveTurn(at lane: Int, after last: Instant?, _ router: Router, _ now: Now) -> Bool {
+        guard let last, router.monitor.health[lane].condition == .up else { return true }
+        let isDirect = router.upstreams[lane].kind == .mx
+        return now.instant - last >= (isDirect ? Self.directTurnInterval : Self.deniedTurnInterval)
+    }
+
+    // MARK: Probing for peers
+
+    /// Returns false if it is too early, or this node's own traffic shows whether the upstream works.
+    mutating func beginProbe(of lane: Int, lastContact: Instant?, at now: Instant) -> Bool {
+        guard let path = paths[lane], path.nextProbe <= now, lastContact.map({ now - $0 >= Self.probeInterval }) ?? true
+        else { return false }
+        paths[lane]?.nextProbe = now + Self.probeInterval * (1 << min(path.probes, 4))
+        paths[lane]?.probes += 1
+        return true
+    }
+
+    mutating func endProbes(of lane: Int, at now: Instant) {
+        paths[lane]?.probes = 0
+        paths[lane]?.nextProbe = now
     }
 }

@@ -7,7 +7,7 @@ extension Node {
     mutating func deservesResend(_ event: FeedbackEvent) -> Bool {
         let fault = upstreamsFault(event)
         guard fault != nil || event.cause == .provider else { return false }
-        return fault == .permission || router.monitor.authoritative & mask(of: [event.upstream]) == 0
+        return fault == .permission || router.monitor.authoritative & outbound.lanes.mask(of: [event.upstream]) == 0
     }
 
     private mutating func upstreamsFault(_ event: FeedbackEvent) -> Failure.Cause? {

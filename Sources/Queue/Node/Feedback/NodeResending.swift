@@ -192,11 +192,7 @@ extension Node {
     mutating func hasOtherUpstream(for position: Int, of key: MessageKey, _ now: Now) -> Bool {
         let recipient = queue[key].recipients[position]
         let route = route(of: recipient, key, now)
-        return router.mask(route: route, isNullSender: false) & ~mask(
+        return router.mask(route: route, isNullSender: false) & ~outbound.lanes.mask(
             of: recipient.failedUpstreams + [recipient.upstream]) != 0
-    }
-
-    func mask(of upstreams: [String]) -> Router.Mask {
-        upstreams.compactMap { outbound.lanes.index(of: $0) }.reduce(0) { $0 | Router.Mask.only($1) }
     }
 }

@@ -53,43 +53,4 @@ extension Node {
         }
         return names
     }
-
-    /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.
-    func silenceProblem(_ lane: Int, _ queue: QueueStatus, at now: Now) -> Problem? {
-        let (name, state) = (outbound.lanes[lane].upstream.name, router.monitor.confirmations[lane].state)
-        let overdue = queue.overdue?[name] ?? 0
-        guard let silence = state.silence, overdue > 0 || state.isSilent && !router.monitor.health[lane].isOff else {
-            return nil
-        }
-        let hasOther = outbound.lanes.indices.contains {
-            router.monitor.health[$0].isUsable && !router.monitor.silent.has(upstream: $0)
-        }
-        var routing =
-            hasOther
-            ? "prefers each route's other upstreams for such mail"
-            : "moves no mail, because no other upstream does better"
-        if router.monitor.authoritative.has(upstream: lane) { routing = "moves no mail, because it is authoritative" }
-        if !state.isSilent { routing = "uses it again" }
-        if silence.isOfDomain || router.monitor.confirmations[lane].hasReportedInSilence {
-            guard state.isSilent else { return nil }
-            return Problem(
-                .upstreamSilent, severity: .warning, subject: name,
-                summary: "\(name) has not yet reported on its latest mail "
-                    + (silence.isOfDomain
-                        ? "to one domain, which may be deferring it" : "from one sender or to one domain"),
-                messages: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
-                baton: "\(routing), until a report on it arrives",
-                you: "see the mail: baton queue list --state unconfirmed --upstream \(name)")
-        }
-        let age = silence.end.map { " --older-than \(max(1, Int((now.wall - $0).inSeconds)))s" } ?? ""
-        return Problem(
-            .upstreamSilent, severity: state.isSilent ? .degraded : .warning, subject: name,
-            summary: silence.end.map { "\(name) reports again, but was silent for up to \(($0 - silence.start).short)" }
-                ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).short); "
-                + "it usually takes \((state.usual ?? .zero).short)",
-            messages: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
-            baton: "\(routing); never resends this mail by itself",
-            you: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "
-                + "--unconfirmed --upstream \(name)\(age) · if it arrived: baton upstreams reset \(name)")
-    }
 }

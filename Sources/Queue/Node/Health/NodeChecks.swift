@@ -97,43 +97,4 @@ extension Node {
             sender, author: queue[settlement.message].author, deliveredBy: lane,
             of: router.mask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
     }
-
-    // MARK: Problems
-
-    func hasUsableUpstream(besides lane: Int) -> Bool {
-        outbound.lanes.indices.contains {
-            $0 != lane && router.monitor.health[$0].isUsable && checks[$0]?.finding == nil
-        }
-    }
-
-    func checkProblem(_ lane: Int, at now: Now) -> Problem? {
-        guard let finding = checks[lane]?.finding else { return nil }
-        let upstream = outbound.lanes[lane].upstream
-        let (name, hasOthers) = (upstream.name, hasUsableUpstream(besides: lane))
-        let isLogin = finding.failure.stage == .login
-        let mistake = upstream.likelyMistake(behind: finding.failure) ?? "check the provider's status page"
-        return Problem(
-            finding.isRefusal ? .upstreamLoginFailed : .upstreamDown, severity: hasOthers ? .warning : .degraded,
-            subject: name,
-            summary: "\(name) has failed its check for \((now.instant - finding.since).short): "
-                + "\(finding.failure.stage): \(finding.failure.text)",
-            says: finding.failure.reply?.shortened.description,
-            effect: hasOthers ? "it cannot take mail when it is needed" : "new mail will wait for it",
-            baton: isLogin
-                ? "tries the login rarely, so as not to lock the account, and when the password changes"
-                : "keeps checking it",
-            you: "\(mistake) · to check again: baton upstreams reset \(name)")
-    }
-
-    func senderCheckProblems(_ lane: Int) -> [Problem] {
-        let name = outbound.lanes[lane].upstream.name
-        return (checks[lane]?.senders ?? [:]).sorted { $0.key < $1.key }.compactMap { _, sender -> Problem? in
-            guard let reply = sender.rejection else { return nil }
-            return Problem(
-                .senderRejected, severity: .warning, subject: "\(sender.address.domainKey) at \(name) in a check",
-                summary: "\(name) rejects the sender \(sender.address) in a check", says: reply,
-                effect: "it cannot take this sender's mail when it is needed", baton: "keeps checking it",
-                you: "verify the address at the provider, or take \(name) off this sender's route")
-        }
-    }
 }

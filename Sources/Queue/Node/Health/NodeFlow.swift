@@ -11,7 +11,8 @@ extension Node {
     /// Whether mail that queues for this upstream waits only for its turn.
     func isWorking(_ lane: Int, at now: Now) -> Bool {
         guard router.monitor.health[lane].isUsable, !router.monitor.health[lane].isRefusing else { return false }
-        return trouble(of: lane, at: now).map { $0.reply == nil && $0.delaySeconds == nil } ?? true
+        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: outbound.lanes[lane].open > 0, at: now)
+        return trouble.map { $0.reply == nil && $0.delaySeconds == nil } ?? true
     }
 
     /// Why a job is postponed whose upstreams have all reached a limit. Only a configured rate lets a backlog drain.

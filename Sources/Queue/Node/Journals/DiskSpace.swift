@@ -16,6 +16,15 @@ struct DiskSpace: Sendable {
     func isBelowMark(_ configuration: NodeConfiguration) -> Bool {
         configuration.isBelowMark(free: free, total: total)
     }
+
+    var problem: Problem? {
+        guard isLow else { return nil }
+        return Problem(
+            .diskLow, severity: .degraded,
+            summary: "\(free) of \(total) free in the data directory",
+            effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
+            baton: "accepts mail again as soon as there is enough space", you: "free some space: df -h")
+    }
 }
 
 extension NodeConfiguration {

@@ -62,4 +62,35 @@ struct DiskWatch: Sendable {
         isStalled = silent >= limit
         if isStalled { lastStalled = now }
     }
+
+    /// Whether the disk is so bad that the node should leave its journals to others, if they can take them.
+    func advisesWithdrawal(isWithdrawn: Bool, lease: Duration, at now: Instant) -> Bool {
+        guard let lastStalled else { return false }
+        // Replication resumes before the node rejoins, and tests the disk: if writes stall again, the node stays withdrawn.
+        if isWithdrawn { return now - lastStalled < lease || waited != .zero }
+        // Wait one more lease: if the storage is shared, the other nodes announce their stalls by then, and no node withdraws.
+        return silent >= DiskWatch.stallLimit(lease: lease) + lease
+    }
+
+    func problem(isWithdrawn: Bool) -> Problem? {
+        let remedy = "check the disk: iostat -x 5; dmesg"
+        if isStalled || isWithdrawn {
+            return Problem(
+                .diskStalled, severity: .degraded,
+                summary: isStalled
+                    ? "the disk has completed no write for \(silent.short)"
+                    : "the disk was stalled and has not yet proved that it works",
+                effect: "the node accepts no mail (451) and stores no copies",
+                baton: isWithdrawn
+                    ? "leaves its journals to the other nodes, and rejoins when the disk works again"
+                    : "hands its journals over if enough other nodes have working disks, and otherwise waits for the disk",
+                you: remedy)
+        }
+        return slowWait.map { wait in
+            Problem(
+                .diskSlow, severity: .warning, summary: "writes to the disk take \(wait.short) or more",
+                effect: "mail is accepted and delivered more slowly whenever a commit needs this disk",
+                baton: "commits on the fastest majority of disks, and allows more time for takeovers", you: remedy)
+        }
+    }
 }

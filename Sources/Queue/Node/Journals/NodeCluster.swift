@@ -68,7 +68,7 @@ extension Node {
         journals[id]?.wonAt = now.instant
         journals[id]?.predecessor = predecessor
         if replica.copy.isEmpty {
-            journals[id]?.accepter = inbound.repeats.accepts.number(of: configuration.replica)
+            journals[id]?.accepter = inbound.accepts.number(of: configuration.replica)
             let open = OpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
@@ -98,10 +98,10 @@ extension Node {
         } else if reason != .buried {
             effects.append(.note(.ownershipLost(id, epoch: epoch, reason)))
         }
-        let isTransferred = egress.transfers.removeValue(forKey: id) != nil && reason == .released
+        let isTransferred = transfers.end(id) != nil && reason == .released
         // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
-            inbound.repeats.accepts.doubt(configuration.replica)
+            inbound.accepts.doubt(configuration.replica)
             if reason != .released { reportLastAccepts(in: id, now, &effects) }
         }
         // Discard the frames that never reached the core. They exist on no disk.
@@ -148,9 +148,9 @@ extension Node {
     private mutating func retired(_ id: JournalID, _ effects: inout [NodeEffect]) {
         forgetMessages(of: id)
         // A copy without the `retire` frame may have had accepts that were never committed.
-        if journals[id]?.hasRetire == false { inbound.repeats.accepts.cut(id, to: 0) }
+        if journals[id]?.hasRetire == false { inbound.accepts.cut(id, to: 0) }
         journals[id] = nil
-        egress.forget(id)
+        transfers.forget(id)
         inbound.suspects.removeTwins(in: id)
         effects.append(.note(.retired(id)))
     }

@@ -40,8 +40,8 @@ extension Node {
                 fold(outcome, of: key)
             }
             if let notice = outcome.notice { fold(notice, in: id) }
-            if !egress.turnover.isEmpty, outcome.results.contains(where: { $0.status == .delivered }) {
-                egress.turnover[id] = nil
+            if transfers.hasTurnover, outcome.results.contains(where: { $0.status == .delivered }) {
+                transfers.resetTurnover(of: id)
             }
         case .hold(let command): if !has(.holdsForgotten) { fold(command, .hold, in: id) }
         case .release(let command): fold(command, .release, in: id)
@@ -49,10 +49,10 @@ extension Node {
             fold(command, .cancel, in: id)
             // A client that got 451 must be able to retry. Check the reason, because an operator can be named `baton` too.
             if command.by == Node.ownName, command.reason == Node.uncommittedReason {
-                inbound.repeats.accepts.forget(command.message)
+                inbound.accepts.forget(command.message)
             }
         case .takeover(let takeover):
-            egress.noteTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
+            transfers.recordTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
             journals[id]?.lastWriter = takeover.owner.node
             journals[id]?.usage.discardLooseBodies()
             // A takeover seals the journal.
@@ -62,9 +62,9 @@ extension Node {
             }
         case .seal: journals[id]?.isSealed = true
         case .open(let open):
-            egress.turnover[id] = nil
+            transfers.resetTurnover(of: id)
             journals[id]?.lastWriter = open.origin.node
-            journals[id]?.accepter = inbound.repeats.accepts.number(of: open.origin)
+            journals[id]?.accepter = inbound.accepts.number(of: open.origin)
         case .redirect(let command, let upstream): fold(command, .redirect, in: id, upstream: upstream)
         case .discard(let command), .deferral(let command), .resend(let command, _):
             guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
@@ -75,8 +75,8 @@ extension Node {
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
         case .answered(let offset): journals[id]?.answered.record(upTo: offset)
         case .uncertain(let command): fold(uncertain: command.message)
-        case .gap: journals[id]?.usage.hasGaps = true
-        case .body: journals[id]?.usage.looseBodies += 1
+        case .gap: journals[id]?.usage.recordGap()
+        case .body: journals[id]?.usage.countLooseBodies(1)
         case .abort: journals[id]?.usage.discardStream()
         case .replicas, .position, .unknown: break
         }
@@ -84,7 +84,7 @@ extension Node {
 
     private mutating func fold(_ accept: AcceptRecord, in id: JournalID, frame: UInt64? = nil) {
         identifiers.raise(to: accept.id.ulid)
-        if case .pieces(_, let pieces) = accept.content { journals[id]?.usage.looseBodies -= pieces.count }
+        if case .pieces(_, let pieces) = accept.content { journals[id]?.usage.countLooseBodies(-pieces.count) }
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
         if let known = queue.key(of: accept.id) { forget(known) }
         var message = Message(accept, in: id, runs: Node.runs(of: accept.content), frame: frame, at: present)

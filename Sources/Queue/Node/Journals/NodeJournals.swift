@@ -50,19 +50,8 @@ extension Node {
         let live = Set(cluster.live(at: now.instant))
         // Check this first: without a majority this function runs after every event, and `journalLoads` visits every journal.
         guard live.count > configuration.replicas / 2 else { return nil }
-        let loads = journalLoads
-        let others = cluster.otherNodes
-        var count = configuration.replicas
-        if others.count + 1 < count, !has(.forgottenAwaited) {
-            let heardOf = cluster.gossip.known.filter { !isForgotten($0, at: now) }
-            count = members.replicaCount(wanted: count, among: Set((others + heardOf).map(\.node)))
-        }
-        let replicas = Opening.replicas(
-            count: count, me: configuration.replica, known: others,
-            isAlive: { live.contains($0) && !isLeaving($0) },
-            mayReturn: { !isLost($0, now) && !members.leaving.contains($0) }, load: { loads[$0] ?? 0 }, zones: zones)
-        guard let replicas, replicas.count(where: { live.contains($0) }) > replicas.count / 2 else { return nil }
-        return replicas
+        return placement(at: now).newSet(
+            live: live, loads: journalLoads, zones: zones, awaitsForgotten: has(.forgottenAwaited))
     }
 
     /// How many journals each disk has a copy of, as far as this node knows.
@@ -74,14 +63,8 @@ extension Node {
         return loads
     }
 
-    func isLeaving(_ peer: ReplicaID) -> Bool {
-        if storage.stalledSince[peer] != nil || members.leaving.contains(peer) { return true }
-        guard let state = text("state", of: peer) else { return false }
-        return [.draining, .drained, .stalled].contains(NodeStatus.State(rawValue: state))
-    }
-
     func text(_ key: String, of peer: ReplicaID) -> String? {
-        cluster.gossip.value(key, of: peer).map { String(decoding: $0, as: UTF8.self) }
+        cluster.gossip.text(key, of: peer)
     }
 
     /// Publishes this node's state and features by gossip. Peers use them to choose replicas.
@@ -174,7 +157,7 @@ extension Node {
     /// Opens the next journal in advance, and switches to it when the current one is full or is being handed over.
     mutating func rollIfFull(_ now: Now, _ effects: inout [NodeEffect]) {
         guard let id = journals.current, state == .serving else { return }
-        let limit = egress.transfers[id] == nil ? configuration.journalLimit.bytes : 0
+        let limit = transfers.contains(id) ? 0 : configuration.journalLimit.bytes
         // Rotate at half of what a checkpoint can list. The other half is left for open streams, bounces and delay warnings.
         let mostUnfinished = configuration.compaction.capacity / 2
         let (end, unfinished) = (journals.end(of: id), journals.retainedCount(in: id))

@@ -103,7 +103,7 @@ extension Node {
                 if found.isRetired { forgetMessages(of: id) }
                 cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
                 if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
-                    inbound.repeats.unsettled.append(id)
+                    inbound.reports.awaitTakeover(of: id)
                 }
                 if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
                     carryOut(cluster.abandon(id, at: now.instant), now, &effects)
@@ -112,7 +112,7 @@ extension Node {
         }
         storage.recovery.journals = [:]
         // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
-        inbound.repeats.accepts.doubtAll()
+        inbound.accepts.doubtAll()
         state = .serving
         describeSelf()
         applyRecords(now, &effects)
@@ -151,7 +151,7 @@ extension Node {
         // Only a known refusal or twin can hold a message: the other clients may well have got their 250.
         var doubled = held.refused
         if !unanswered.isEmpty {
-            let twins = inbound.repeats.accepts.withTwins(in: id, at: now.instant)
+            let twins = inbound.accepts.withTwins(in: id, at: now.instant)
             doubled.formUnion(twins.intersection(unanswered.filter { queue.contains($0) }.map { queue[$0].id }))
         }
         for key in keys
@@ -177,7 +177,7 @@ extension Node {
         guard let held = journals[id] else { return }
         statistics.counters.takeovers += 1
         let from = held.lastWriter
-        egress.noteTakeover(of: id, from: from, at: now.instant)
+        transfers.recordTakeover(of: id, from: from, at: now.instant)
         journals[id]?.lastWriter = configuration.replica.node
         let took = now.instant - held.wonAt
         effects.append(
@@ -193,7 +193,7 @@ extension Node {
     mutating func noteReclaimed(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let held = journals[id] else { return }
         journals[id]?.reclaimedFrom = nil
-        egress.turnover[id] = nil
+        transfers.resetTurnover(of: id)
         let after = now.instant - held.wonAt
         effects.append(.note(.reclaimed(id, after: after)))
         statistics.delivered(id, epoch: held.epoch, after: after)

@@ -15,6 +15,30 @@ struct Damage: Sendable {
     var reaccepting: [Ticket: MessageKey] = [:]
     /// The accept records of the messages that are still to be moved.
     var accepts: [MessageID: AcceptRecord] = [:]
+
+    func problems(at now: Instant) -> [Problem] {
+        var problems: [Problem] = []
+        for line in reports {
+            problems.append(
+                Problem(
+                    .journalDamaged, severity: .warning, summary: line,
+                    effect: "readable messages are queued; those in the damaged part are lost on this node",
+                    baton:
+                        "uses the other copies; if there are none, holds unreadable "
+                        + "messages (baton queue list --state held)",
+                    you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
+        }
+        if let time = revertedAt, now - time < .hours(1) {
+            problems.append(
+                Problem(
+                    .diskReverted, severity: .warning,
+                    summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
+                    effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
+                    baton: "repairs its journals from the other nodes",
+                    you: "before stopping another node: baton wait --for can-lose-one"))
+        }
+        return problems
+    }
 }
 
 /// Salvages a single node's damaged journal: its readable messages are accepted again, with their ids, into the current
@@ -26,7 +50,7 @@ extension Node {
             for key in unfinished(in: id) {
                 let ticket = self.ticket()
                 storage.damage.reaccepting[ticket] = key
-                effects.append(.readContent(ticket, content(of: queue[key]), limit: .max))
+                effects.append(.readContent(ticket, queue.content(of: queue[key]), limit: .max))
             }
             // Clear the list, so that a later call does not read the messages again.
             journals[id]?.messages = []

@@ -6,10 +6,7 @@ struct Storage: Sendable {
     var damage = Damage()
     var disk = DiskSpace()
     var watch = DiskWatch()
-    /// The value of `Node.diskWaitKey` in this node's gossip.
-    var announcedWait = ""
-    /// When this node first learned of each stalled disk in the cluster.
-    var stalledSince: [ReplicaID: Instant] = [:]
+    var stalls = DiskStalls()
     var healingPace = HealingPace()
     /// With many journals and nothing to copy, healing pauses until this time.
     var nextHealing = Instant(nanoseconds: .min)

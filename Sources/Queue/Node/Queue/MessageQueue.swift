@@ -131,6 +131,12 @@ struct MessageQueue: ~Copyable, Sendable {
             return true
         }
     }
+
+    func content(of message: borrowing Message) -> ContentReference {
+        let segment = segments.segment(message.segment)
+        return ContentReference(
+            journal: message.journal, frame: segment?.bytes, frameOffset: segment?.start ?? 0, runs: message.runs)
+    }
 }
 
 private struct DueEntry: Comparable, Sendable {

@@ -134,7 +134,8 @@ extension Node {
             counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
             isInternationalized: address.isInternationalized,
             needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
-            failed: queue[key].wasResent && recipient.redirect.isEmpty ? mask(of: recipient.failedUpstreams) : 0)
+            failed: queue[key].wasResent && recipient.redirect.isEmpty
+                ? outbound.lanes.mask(of: recipient.failedUpstreams) : 0)
     }
 
     mutating func route(of recipient: Recipient, _ key: MessageKey, _ now: Now) -> Int {
@@ -187,7 +188,7 @@ extension Node {
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
         let request = prepareRequest(for: key, withoutQuota: withoutQuota, isNullSender: isNullSender)
-        var choice = router.select(request, idle: idleMask, random: &random, at: now.instant)
+        var choice = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
             choice = .noneFree(until: now.instant + Node.quotaRetry)
             noteWaitingForQuota(key, at: withoutQuota, now)

@@ -66,7 +66,8 @@ extension Node {
     private func waitsForJournal(_ key: JobKey, at lane: Int) -> Bool {
         let journal = queue[queue.jobs[key].message].journal
         let stalled = queue.jobs[key].stalledAt
-        return journals.isPaused(journal) || egress.isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
+        return journals.isPaused(journal)
+            || transfers.isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
     }
 
     /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery

@@ -42,17 +42,22 @@ package struct MessageStatus: Sendable {
 
 extension Node {
     package func message(_ id: MessageID, at now: Now) -> MessageStatus? {
-        queue.key(of: id).flatMap { queue[$0].isOnlyKept ? nil : describe(queue[$0], at: now) }
+        queue.key(of: id).flatMap {
+            queue[$0].isOnlyKept ? nil : queue.status(of: queue[$0], waits.destinations, at: now)
+        }
     }
+}
 
-    func describe(_ message: borrowing Message, at now: Now) -> MessageStatus {
+extension MessageQueue {
+    func status(of message: borrowing Message, _ destinations: Destinations, at now: Now) -> MessageStatus {
         MessageStatus(
             id: message.id, journal: message.journal, state: state(of: message, at: now), accepted: message.accepted,
             sender: message.reversePath?.description ?? "<>", user: message.userName,
             recipients: message.recipients.enumerated().map { position, recipient in
                 MessageStatus.RecipientStatus(
-                    address: recipient.address.description, state: word(for: position, of: message, at: now),
-                    tries: Int(recipient.tries), due: due(of: recipient, at: now), lastReply: recipient.lastReply,
+                    address: recipient.address.description, state: message.word(for: position, at: now),
+                    tries: Int(recipient.tries), due: destinations.due(of: recipient, at: now),
+                    lastReply: recipient.lastReply,
                     upstream: recipient.upstream)
             }, size: ByteCount(bytes: message.size),
             messageIDField: String(decoding: message.messageIDField, as: UTF8.self), attempts: Int(message.attempts),
@@ -67,7 +72,7 @@ extension Node {
         for recipient in message.recipients {
             switch recipient.state {
             case .busy(let job):
-                if queue.jobs.contains(job) { return .sending }
+                if jobs.contains(job) { return .sending }
             case .stalled: state = .waitingForUpstream
             case .parked where state == .held || state == .retrying: state = .due
             case .waiting(let at) where state == .held || state == .retrying:
@@ -77,28 +82,32 @@ extension Node {
         }
         return state
     }
+}
 
+extension Message {
     /// Nil for a finished recipient.
-    func state(of recipient: Int, in message: borrowing Message, at now: Now) -> MessageStatus.State? {
-        switch message.recipients.state(recipient) {
-        case .waiting(let at): at <= now.instant ? .due : message.isScheduled ? .scheduled : .retrying
+    func state(of recipient: Int, at now: Now) -> MessageStatus.State? {
+        switch recipients.state(recipient) {
+        case .waiting(let at): at <= now.instant ? .due : isScheduled ? .scheduled : .retrying
         case .parked: .due
         case .busy: .sending
         case .stalled: .waitingForUpstream
-        case .held: message.removal(of: recipient) == nil ? .held : .cancelled
+        case .held: removal(of: recipient) == nil ? .held : .cancelled
         case .finished: nil
         }
     }
 
-    private func word(for recipient: Int, of message: borrowing Message, at now: Now) -> String {
-        if case .finished(let finish) = message.recipients.state(recipient) { return finish.rawValue }
-        return state(of: recipient, in: message, at: now)?.rawValue ?? ""
+    fileprivate func word(for recipient: Int, at now: Now) -> String {
+        if case .finished(let finish) = recipients.state(recipient) { return finish.rawValue }
+        return state(of: recipient, at: now)?.rawValue ?? ""
     }
+}
 
-    private func due(of recipient: Recipient, at now: Now) -> WallTime? {
+extension Destinations {
+    fileprivate func due(of recipient: Recipient, at now: Now) -> WallTime? {
         switch recipient.state {
         case .waiting(let at): now.wall + (at - now.instant)
-        case .parked(let entry): now.wall + (waits.destinations.wait(of: entry, at: now.instant) ?? .zero)
+        case .parked(let entry): now.wall + (wait(of: entry, at: now.instant) ?? .zero)
         case .busy, .stalled, .held, .finished: nil
         }
     }

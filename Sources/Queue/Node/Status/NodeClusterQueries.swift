@@ -33,44 +33,7 @@ extension Node {
     func journalStatuses(at now: Now) -> [NodeStatus.JournalStatus] {
         let live = Set(cluster.live(at: now.instant))
         return journals.all.sorted().compactMap { id in
-            journals[id].map { held in journalStatus(held, cluster.journals[id], live, at: now) }
-        }
-    }
-
-    private func journalStatus(
-        _ held: HeldJournal, _ replica: Replica?, _ live: Set<ReplicaID>, at now: Now
-    ) -> NodeStatus.JournalStatus {
-        let owner = replica?.owner
-        let copies = (replica?.replicas ?? [configuration.replica]).map { member in
-            NodeStatus.JournalStatus.Copy(
-                replica: member,
-                acknowledged: member == configuration.replica
-                    ? replica?.copy.end ?? held.end : owner?.acknowledged(by: member),
-                isAlive: live.contains(member), isBehind: owner.map { storage.pastCommits.isBehind(member, $0) })
-        }
-        let joining = owner?.joining.map {
-            NodeStatus.JournalStatus.Copy(
-                replica: $0.replica, acknowledged: $0.durable, isAlive: live.contains($0.replica))
-        }
-        return NodeStatus.JournalStatus(
-            id: held.id, role: role(of: held, replica), isSealed: held.isSealed,
-            epoch: held.isOwned ? held.epoch : replica?.promisedEpoch ?? 0, owner: replica?.promise?.owner,
-            leaseLeft: replica?.leaseLeft(at: now.instant), bytes: ByteCount(bytes: replica?.copy.end ?? held.end),
-            committed: replica?.committed ?? held.applied, unfinished: held.unfinished, copies: copies,
-            joining: joining,
-            isWhole: replica?.copy.isWhole ?? false, hasProducer: journals.hasProducer(held.id))
-    }
-
-    private func role(of held: HeldJournal, _ replica: Replica?) -> NodeStatus.JournalStatus.Role {
-        switch held.role {
-        case .owner: cluster.phase(of: held.id) == .takingOver ? .takingOver : .owner
-        case .setAside: .blind
-        case .replica:
-            if replica?.copy.hasUnknownKinds == true {
-                .blind
-            } else {
-                replica?.isClaiming == true ? .claiming : .replica
-            }
+            journals[id].map { .init($0, in: cluster, live: live, storage.pastCommits, at: now) }
         }
     }
 

@@ -63,25 +63,9 @@ extension Node {
         let recipient = Recipient(subject.recipient, until: now.instant)
         let redirection = redirection(of: recipient, now)
         let route = redirection ?? router.route(for: subject)
-        // Use a copy, because a lookup caches its result and a query must not change the node.
-        var providers = router.providers
-        if let mxHost { providers.learn(domain: subject.recipient.domainKey, mxHost: mxHost) }
-        let provider = providers.provider(of: subject.recipient.domainKey)
-        let mail = MailKey(
-            sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0, domain: subject.recipient.destinationKey,
-            provider: provider)
-        let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
-        let next = router.next(request, idle: idleMask, random: random, at: now.instant)
-        let upstreams = router.explain(request, at: now.instant).map { why in
-            let upstream = router.upstreams[why.upstream]
-            let limits = upstream.kind == .mx ? SiteLimits(of: upstream, at: providers.name(provider)) : nil
-            return RouteExplanation.Upstream(name: upstream.name, why: why, siteLimits: limits)
-        }
         return RouteExplanation(
-            matched: redirection == nil ? matched(route) : .redirected, provider: providers.name(provider),
-            upstreams: upstreams,
-            next: next.map { router.upstreams[$0].name }, opening: router.opening(route: route, after: now.wall),
-            now: now.instant)
+            subject, mxHost: mxHost, route: route, matched: redirection == nil ? matched(route) : .redirected, router,
+            idle: outbound.lanes.idleMask, random: random, at: now)
     }
 
     private func matched(_ route: Int) -> RouteExplanation.Matched {
@@ -95,33 +79,7 @@ extension Node {
     ///
     /// - Parameter provider: A provider's name or one of its domains.
     package func trust(of upstream: String, at provider: String?, _ now: Now) -> UpstreamTrust? {
-        guard let index = router.upstream(named: upstream) else { return nil }
-        var found: [UpstreamTrust.Provider] = []
-        if let provider {
-            guard let id = providerID(provider) else { return nil }
-            let trust = router.monitor.reputation.trust(upstream: index, provider: id, at: now.instant)
-            found = [UpstreamTrust.Provider(name: router.providers.name(id), trust: trust)]
-        } else {
-            for (lane, id, trust) in router.monitor.reputation.notable(at: now.instant) where lane == index {
-                found.append(UpstreamTrust.Provider(name: router.providers.name(id), trust: trust))
-            }
-        }
-        return UpstreamTrust(
-            name: upstream, trust: router.monitor.reputation.trust(upstream: index, at: now.instant),
-            hasFeedback: router.monitor.reputation.hasFeedback(upstream: index, at: now.instant), providers: found,
-            limits: router.limits.used(upstream: index, at: now.instant), spent: router.cost.spent(upstream: index),
-            now: now.instant)
-    }
-
-    private func providerID(_ text: String) -> ProviderID? {
-        var providers = router.providers
-        let name = text.lowercased()
-        if name == providers.name(.other) { return .other }
-        let byName = providers.id(named: name)
-        // `id(named:)` registers an unknown name in the copy, so check that the original has it.
-        if byName != .other, router.providers.name(byName) == name { return byName }
-        let byDomain = providers.provider(of: name)
-        return byDomain == .other && !name.contains(".") ? nil : byDomain
+        UpstreamTrust(of: upstream, at: provider, router, now)
     }
 
     /// Clears an upstream's bad reputation on all nodes, and retries the mail that waits for it. A nil upstream or
@@ -131,7 +89,7 @@ extension Node {
     ) {
         var id: ProviderID?
         if let provider {
-            guard let known = providerID(provider) else { return }
+            guard let known = router.providers.find(nameOrDomain: provider) else { return }
             id = known
         }
         for index in router.upstreams.indices where upstream == nil || router.upstreams[index].name == upstream {
@@ -145,9 +103,65 @@ extension Node {
             probe(index, now, &effects)
         }
     }
+}
 
-    /// The upstreams with an idle connection that could take any message.
-    var idleMask: Router.Mask {
-        outbound.lanes.indices.reduce(0) { outbound.lanes[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
+extension RouteExplanation {
+    init(
+        _ subject: RouteSubject, mxHost: String?, route: Int, matched: Matched, _ router: Router, idle: Router.Mask,
+        random: SeededRandom, at now: Now
+    ) {
+        // Use a copy, because a lookup caches its result and a query must not change the node.
+        var providers = router.providers
+        if let mxHost { providers.learn(domain: subject.recipient.domainKey, mxHost: mxHost) }
+        let provider = providers.provider(of: subject.recipient.domainKey)
+        let mail = MailKey(
+            sender: subject.sender?.senderKey(user: subject.facts.user) ?? 0, domain: subject.recipient.destinationKey,
+            provider: provider)
+        let request = RoutingRequest(route: route, mail: mail, isNullSender: subject.sender == nil)
+        let next = router.next(request, idle: idle, random: random, at: now.instant)
+        let upstreams = router.explain(request, at: now.instant).map { why in
+            let upstream = router.upstreams[why.upstream]
+            let limits = upstream.kind == .mx ? SiteLimits(of: upstream, at: providers.name(provider)) : nil
+            return RouteExplanation.Upstream(name: upstream.name, why: why, siteLimits: limits)
+        }
+        self.init(
+            matched: matched, provider: providers.name(provider),
+            upstreams: upstreams,
+            next: next.map { router.upstreams[$0].name }, opening: router.opening(route: route, after: now.wall),
+            now: now.instant)
+    }
+}
+
+extension UpstreamTrust {
+    init?(of upstream: String, at provider: String?, _ router: Router, _ now: Now) {
+        guard let index = router.upstream(named: upstream) else { return nil }
+        var found: [UpstreamTrust.Provider] = []
+        if let provider {
+            guard let id = router.providers.find(nameOrDomain: provider) else { return nil }
+            let trust = router.monitor.reputation.trust(upstream: index, provider: id, at: now.instant)
+            found = [UpstreamTrust.Provider(name: router.providers.name(id), trust: trust)]
+        } else {
+            for (lane, id, trust) in router.monitor.reputation.notable(at: now.instant) where lane == index {
+                found.append(UpstreamTrust.Provider(name: router.providers.name(id), trust: trust))
+            }
+        }
+        self.init(
+            name: upstream, trust: router.monitor.reputation.trust(upstream: index, at: now.instant),
+            hasFeedback: router.monitor.reputation.hasFeedback(upstream: index, at: now.instant), providers: found,
+            limits: router.limits.used(upstream: index, at: now.instant), spent: router.cost.spent(upstream: index),
+            now: now.instant)
+    }
+}
+
+extension Providers {
+    fileprivate func find(nameOrDomain text: String) -> ProviderID? {
+        var providers = self
+        let name = text.lowercased()
+        if name == providers.name(.other) { return .other }
+        let byName = providers.id(named: name)
+        // `id(named:)` registers an unknown name in the copy, so check that the original has it.
+        if byName != .other, self.name(byName) == name { return byName }
+        let byDomain = providers.provider(of: name)
+        return byDomain == .other && !name.contains(".") ? nil : byDomain
     }
 }

@@ -4,13 +4,16 @@ internal import Routing
 /// Collects this node's problems for `status`.
 extension Node {
     func problems(_ counts: QueueStatus, at now: Now) -> [Problem] {
+        let diskProblem = storage.watch.problem(isWithdrawn: state == .stalled)
         var problems: [Problem] = []
         for lane in outbound.lanes.indices {
-            let name = outbound.lanes[lane].upstream.name
-            problems += upstreamProblems(lane, hasHeldMail: counts.held > 0, at: now).map {
-                $0.concerning(upstream: name)
-            }
-            if let problem = silenceProblem(lane, counts, at: now) { problems.append(problem) }
+            let report = report(onUpstream: lane, at: now)
+            let found = report.problems(
+                denial: egress.denialProblem(lane, peers: placement(at: now).candidates, router, at: now),
+                hasHeldMail: counts.held > 0, isDiskSlow: diskProblem != nil,
+                isOnlyUpstream: configuration.upstreams.count == 1)
+            problems += found.map { $0.concerning(upstream: report.name) }
+            if let problem = report.silenceProblem(counts) { problems.append(problem) }
         }
         if configuration.upstreams.isEmpty {
             problems.append(
@@ -23,14 +26,7 @@ extension Node {
         problems += reputationProblems(at: now) + outageProblems(at: now) + senderProblems(at: now)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
         problems += [diskProblem, droppedReports.problem(at: now.instant)].compactMap { $0 }
-        if storage.disk.isLow {
-            problems.append(
-                Problem(
-                    .diskLow, severity: .degraded,
-                    summary: "\(storage.disk.free) of \(storage.disk.total) free in the data directory",
-                    effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
-                    baton: "accepts mail again as soon as there is enough space", you: "free some space: df -h"))
-        }
+        if let problem = storage.disk.problem { problems.append(problem) }
         if queuedCount >= configuration.maximumQueuedMessages {
             problems.append(
                 Problem(
@@ -39,25 +35,7 @@ extension Node {
                     effect: "no mail is accepted (452)", baton: "accepts mail again as messages leave the queue",
                     you: "find out why they are queued: baton queue summary --by upstream"))
         }
-        for line in storage.damage.reports {
-            problems.append(
-                Problem(
-                    .journalDamaged, severity: .warning, summary: line,
-                    effect: "readable messages are queued; those in the damaged part are lost on this node",
-                    baton:
-                        "uses the other copies; if there are none, holds unreadable "
-                        + "messages (baton queue list --state held)",
-                    you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
-        }
-        if let time = storage.damage.revertedAt, present.instant - time < .hours(1) {
-            problems.append(
-                Problem(
-                    .diskReverted, severity: .warning,
-                    summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
-                    effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
-                    baton: "repairs its journals from the other nodes",
-                    you: "before stopping another node: baton wait --for can-lose-one"))
-        }
+        problems += storage.damage.problems(at: present.instant)
         problems += quarantine.problems + recordsProblems
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(
@@ -68,5 +46,14 @@ extension Node {
                     you: "reinstall the newer version"))
         }
         return problems
+    }
+
+    /// One problem for each upstream that a mailbox provider blocks, or that is recovering from a block.
+    private func reputationProblems(at now: Now) -> [Problem] {
+        router.monitor.reputation.notable(at: now.instant).compactMap { upstream, provider, trust in
+            guard trust.state != .open, !(router.monitor.off | router.monitor.authoritative).has(upstream: upstream)
+            else { return nil }
+            return report(onUpstream: upstream, at: now).blockProblem(at: router.providers.name(provider), trust)
+        }
     }
 }

@@ -175,12 +175,16 @@ extension Node {
     package mutating func status(at now: Now, counted: QueueCount? = nil) -> NodeStatus {
         let count = counted ?? countQueue(at: now)
         let queue = count.status
+        let sent = outbound.lanes.indices.reduce(0) { $0 + outbound.lanes[$1].recent.total(.sent, at: now.instant) }
         return NodeStatus(
             state: state, isReady: admission(at: now) == nil, time: now.wall, queue: queue,
             recent: RecentTotals(statistics.recent, at: now.instant),
             acceptedPerSecond: statistics.recent.perSecond(.accepted, at: now.instant),
             sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),
-            upstreams: presentLanes.map { upstreamStatus($0, at: now) },
+            upstreams: presentLanes.map {
+                report(onUpstream: $0, at: now).status(
+                    sentByAll: sent, node: replica.node, hostname: configuration.hostname)
+            },
             trust: router.monitor.reputation.notable(at: now.instant).map {
                 NodeStatus.PairTrust(
                     upstream: outbound.lanes[$0.upstream].upstream.name, provider: router.providers.name($0.provider),
@@ -197,23 +201,19 @@ extension Node {
             replicas: replicasOfNext(now)?.count ?? 0,
             diskFree: storage.disk.free, diskTotal: storage.disk.total,
             problems: problems(queue, at: now),
-            counters: allCounters, flow: flow.report(with: count.overdue, limit: timeToLeave, at: now.instant),
+            counters: statistics.allCounters(namedBy: router),
+            flow: flow.report(with: count.overdue, limit: timeToLeave, at: now.instant),
             zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
-    }
-
-    private var allCounters: NodeCounters {
-        var all = statistics.counters
-        for (kind, count) in statistics.results {
-            let key = NodeCounters.ResultKey(
-                upstream: kind.lane >= 0 ? outbound.lanes[kind.lane].upstream.name : "", status: kind.status.rawValue,
-                provider: router.providers.name(kind.provider), replyClass: kind.replyClass?.rawValue ?? "")
-            all.results[key, default: 0] += count
-        }
-        return all
     }
 
     /// The lanes of the configured upstreams, and of removed ones that still have open connections.
     private var presentLanes: [Int] {
         outbound.lanes.indices.filter { !router.monitor.health[$0].isRemoved || outbound.lanes[$0].open > 0 }
+    }
+
+    func report(onUpstream lane: Int, at now: Now) -> UpstreamReport {
+        UpstreamReport(
+            lane: lane, router: router, checks: checks, load: .init(outbound.lanes[lane]),
+            stalled: waits.stalled.count(for: lane), now: now)
     }
 }

@@ -66,6 +66,24 @@ package struct QueueStatus: Codable, Hashable, Sendable {
             rest -= less
         }
     }
+
+    fileprivate mutating func add(_ message: borrowing Message, in state: MessageStatus.State, at now: Now) {
+        messages += 1
+        bytes += message.size
+        if message.isPossibleDuplicate { uncertain += 1 }
+        switch state {
+        case .due: due += 1
+        case .sending: sending += 1
+        case .retrying: retrying += 1
+        case .waitingForUpstream: waitingForUpstream += 1
+        case .held: held += 1
+        case .scheduled: scheduled += 1
+        case .cancelled, .unconfirmed: break
+        }
+        if let at = message.nextDue, at <= now.instant {
+            oldestDueSeconds = max(oldestDueSeconds ?? 0, (now.instant - at).inSeconds)
+        }
+    }
 }
 
 /// A count of the queue in progress. A long queue is counted over several turns of the event loop.
@@ -105,23 +123,9 @@ extension Node {
                 cancelled += 1
                 return
             }
-            status.messages += 1
-            status.bytes += message.size
             survey.count(message, of: self, into: &overdue)
-            if message.isPossibleDuplicate { status.uncertain += 1 }
-            let state = state(of: message, at: now)
-            switch state {
-            case .due: status.due += 1
-            case .sending: status.sending += 1
-            case .retrying: status.retrying += 1
-            case .waitingForUpstream: status.waitingForUpstream += 1
-            case .held: status.held += 1
-            case .scheduled: status.scheduled += 1
-            case .cancelled, .unconfirmed: break
-            }
-            if let at = message.nextDue, at <= now.instant {
-                status.oldestDueSeconds = max(status.oldestDueSeconds ?? 0, (now.instant - at).inSeconds)
-            }
+            let state = queue.state(of: message, at: now)
+            status.add(message, in: state, at: now)
             if state != .scheduled, oldest.map({ message.id < $0.id }) ?? true { oldest = (message.id, key) }
         }
         status.cancelled = cancelled

@@ -1,4 +1,5 @@
 package import Primitives
+internal import Routing
 internal import SMTP
 
 /// Selects queued mail. All conditions must match. One recipient must match `to`, `sender`, `provider`, `upstream` and `state`.
@@ -44,18 +45,18 @@ package struct QueueWalk: Sendable {
         static func < (a: Match, b: Match) -> Bool { b.id < a.id }
     }
 
-    let filter: QueueFilter
-    let from: SearchPattern?
-    let to: SearchPattern?
-    let messageID: SearchPattern?
+    private let filter: QueueFilter
+    private let from: SearchPattern?
+    private let to: SearchPattern?
+    private let messageID: SearchPattern?
     private let limit: Int
     /// The next slot of the queue to scan; nil when the scan is complete.
-    var next: Int? = 0
-    private(set) var matched = 0
+    private var next: Int? = 0
+    private var matched = 0
     /// The oldest matches, at most `limit`, whose status is not built yet.
-    var pending = MinimumHeap<Match>()
+    private var pending = MinimumHeap<Match>()
     /// Newest first until the search is complete, then oldest first.
-    var messages: [MessageStatus] = []
+    private var messages: [MessageStatus] = []
 
     package init(_ filter: QueueFilter, limit: Int) {
         self.filter = filter
@@ -65,13 +66,102 @@ package struct QueueWalk: Sendable {
         messageID = filter.messageID.map(SearchPattern.init(substring:))
     }
 
-    mutating func add(_ id: MessageID, _ key: MessageKey) {
+    private mutating func add(_ id: MessageID, _ key: MessageKey) {
         matched += 1
         if pending.count == limit {
             guard let newest = pending.first, id < newest.id else { return }
             _ = pending.popFirst()
         }
         pending.insert(Match(id: id, key: key))
+    }
+
+    var isScanning: Bool { next != nil }
+
+    /// It has no messages unless the search is complete.
+    var result: (messages: [MessageStatus], matched: Int) { (pending.first == nil ? messages : [], matched) }
+
+    /// Scans the next `most` slots for matches in the `listed` journals.
+    mutating func scan(
+        _ queue: borrowing MessageQueue, listed: Set<JournalID>, _ providers: Providers, most: Int, at now: Now
+    ) {
+        guard let start = next else { return }
+        let places = start..<min(queue.places, start + min(most, queue.places))
+        queue.forEach(in: places) { key, message in
+            let candidates = filter.state == .unconfirmed ? message.keptCount : message.unfinished
+            if candidates > 0, listed.contains(message.journal), matches(message, providers, at: now) {
+                add(message.id, key)
+            }
+        }
+        next = places.upperBound < queue.places ? places.upperBound : nil
+    }
+
+    /// Builds the status of about `most` recipients. Returns true when no match is left.
+    mutating func describeMatches(
+        in queue: borrowing MessageQueue, _ destinations: Destinations, _ providers: Providers, most: Int, at now: Now
+    ) -> Bool {
+        var budget = most
+        while budget > 0, let key = pending.popFirst()?.key {
+            guard queue.contains(key) else {
+                budget -= 1
+                continue
+            }
+            var status = queue.status(of: queue[key], destinations, at: now)
+            let isKept = filter.state == .unconfirmed
+            let selected = status.recipients.indices.filter {
+                queue[key].recipients.state($0).isFinished == isKept && matches($0, of: queue[key], providers, at: now)
+            }
+            status.selected = selected
+            if isKept {
+                status.state = .unconfirmed
+                for position in selected { status.recipients[position].state = status.state.rawValue }
+            }
+            messages.append(status)
+            budget -= max(1, status.recipients.count)
+        }
+        guard pending.first == nil else { return false }
+        messages.reverse()
+        return true
+    }
+
+    private func matches(_ message: borrowing Message, _ providers: Providers, at now: Now) -> Bool {
+        if filter.uncertainOnly, !message.isPossibleDuplicate { return false }
+        if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
+        if let after = filter.after, message.id.ulid <= after { return false }
+        if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
+        if let from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
+        if let user = filter.user, message.userName != user { return false }
+        if let scope = filter.sender, scope.sender != message.sender { return false }
+        if let batch = filter.batch, !message.isInBatch(batch) { return false }
+        if let client = filter.client, message.clientName != client { return false }
+        if let wanted = messageID, !wanted.matches(message.messageIDField) { return false }
+        if let older = filter.olderThan, now.wall - message.accepted < older { return false }
+        for position in message.recipients.indices where matches(position, of: message, providers, at: now) {
+            return true
+        }
+        return false
+    }
+
+    private func matches(_ position: Int, of message: borrowing Message, _ providers: Providers, at now: Now) -> Bool {
+        let isUnconfirmed =
+            filter.state == .unconfirmed
+            && message.recipients.read(position) { filter.withAllKept ? $0.keptSince != nil : $0.isUnconfirmed }
+        let state = isUnconfirmed ? .unconfirmed : message.state(of: position, at: now)
+        if let wanted = filter.state, state != wanted { return false }
+        // Cancelled mail appears only on request.
+        if state == .cancelled, filter.state == nil, filter.ids.isEmpty { return false }
+        if state == .scheduled, filter.withoutScheduled { return false }
+        if state == nil, filter.unfinishedOnly { return false }
+        return message.recipients.read(position) { recipient in
+            if let to, !to.matches(recipient.address.bytes) { return false }
+            if let scope = filter.sender, !scope.selects(message, to: recipient.address) { return false }
+            if let provider = filter.provider, !isAt(provider, recipient.address, providers) { return false }
+            return filter.upstream.map { $0 == recipient.upstream } ?? true
+        }
+    }
+
+    private func isAt(_ place: String, _ address: Address, _ providers: Providers) -> Bool {
+        let domain = address.domainKey
+        return domain == place || providers.name(providers.known(domain)) == place
     }
 }
 
@@ -86,84 +176,13 @@ extension Node {
     /// Does one turn's part of a search: scans `most` slots of the queue, and after the last slot builds the status of about
     /// `most` recipients. Returns true when the search is complete; do not call it again then.
     package func look(_ walk: inout QueueWalk, most: Int, at now: Now) -> Bool {
-        if let next = walk.next {
-            let listed = listedJournals(at: now)
-            let places = next..<min(queue.places, next + min(most, queue.places))
-            queue.forEach(in: places) { key, message in
-                let candidates = walk.filter.state == .unconfirmed ? message.keptCount : message.unfinished
-                if candidates > 0, listed.contains(message.journal), matches(message, walk, at: now) {
-                    walk.add(message.id, key)
-                }
-            }
-            walk.next = places.upperBound < queue.places ? places.upperBound : nil
-        }
-        guard walk.next == nil else { return false }
-        var budget = most
-        while budget > 0, let key = walk.pending.popFirst()?.key {
-            guard queue.contains(key) else {
-                budget -= 1
-                continue
-            }
-            var status = describe(queue[key], at: now)
-            let isKept = walk.filter.state == .unconfirmed
-            let selected = status.recipients.indices.filter {
-                queue[key].recipients.state($0).isFinished == isKept && matches($0, of: queue[key], walk, at: now)
-            }
-            status.selected = selected
-            if isKept {
-                status.state = .unconfirmed
-                for position in selected { status.recipients[position].state = status.state.rawValue }
-            }
-            walk.messages.append(status)
-            budget -= max(1, status.recipients.count)
-        }
-        guard walk.pending.first == nil else { return false }
-        walk.messages.reverse()
-        return true
+        if walk.isScanning { walk.scan(queue, listed: listedJournals(at: now), router.providers, most: most, at: now) }
+        return !walk.isScanning
+            && walk.describeMatches(in: queue, waits.destinations, router.providers, most: most, at: now)
     }
 
     /// The result of a search. It has no messages unless the search is complete.
     package func found(_ walk: QueueWalk) -> (messages: [MessageStatus], matched: Int) {
-        (walk.pending.first == nil ? walk.messages : [], walk.matched)
-    }
-
-    private func matches(_ message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
-        let filter = walk.filter
-        if filter.uncertainOnly, !message.isPossibleDuplicate { return false }
-        if message.isCancelled, filter.state != .cancelled, filter.ids.isEmpty { return false }
-        if let after = filter.after, message.id.ulid <= after { return false }
-        if !filter.ids.isEmpty, !filter.ids.contains(where: { $0.contains(message.id.ulid) }) { return false }
-        if let from = walk.from, !from.matches(message.reversePath?.bytes ?? Array("<>".utf8)) { return false }
-        if let user = filter.user, message.userName != user { return false }
-        if let scope = filter.sender, scope.sender != message.sender { return false }
-        if let batch = filter.batch, !message.isInBatch(batch) { return false }
-        if let client = filter.client, message.clientName != client { return false }
-        if let wanted = walk.messageID, !wanted.matches(message.messageIDField) { return false }
-        if let older = filter.olderThan, now.wall - message.accepted < older { return false }
-        for position in message.recipients.indices where matches(position, of: message, walk, at: now) { return true }
-        return false
-    }
-
-    private func matches(_ position: Int, of message: borrowing Message, _ walk: QueueWalk, at now: Now) -> Bool {
-        let isUnconfirmed =
-            walk.filter.state == .unconfirmed
-            && message.recipients.read(position) { walk.filter.withAllKept ? $0.keptSince != nil : $0.isUnconfirmed }
-        let state = isUnconfirmed ? .unconfirmed : state(of: position, in: message, at: now)
-        if let wanted = walk.filter.state, state != wanted { return false }
-        // Cancelled mail appears only on request.
-        if state == .cancelled, walk.filter.state == nil, walk.filter.ids.isEmpty { return false }
-        if state == .scheduled, walk.filter.withoutScheduled { return false }
-        if state == nil, walk.filter.unfinishedOnly { return false }
-        return message.recipients.read(position) { recipient in
-            if let to = walk.to, !to.matches(recipient.address.bytes) { return false }
-            if let scope = walk.filter.sender, !scope.selects(message, to: recipient.address) { return false }
-            if let provider = walk.filter.provider, !isAt(provider, recipient.address) { return false }
-            return walk.filter.upstream.map { $0 == recipient.upstream } ?? true
-        }
-    }
-
-    private func isAt(_ place: String, _ address: Address) -> Bool {
-        let domain = address.domainKey
-        return domain == place || router.providers.name(router.providers.known(domain)) == place
+        walk.result
     }
 }

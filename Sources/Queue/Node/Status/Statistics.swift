@@ -1,4 +1,5 @@
 internal import Primitives
+internal import Routing
 
 /// The node's counters and recent activity, for `status` and metrics.
 struct Statistics: Sendable {
@@ -8,7 +9,7 @@ struct Statistics: Sendable {
     var counters = NodeCounters()
     /// The counts of the last five minutes.
     var recent = RecentCounts()
-    private(set) var results: [ResultKind: UInt64] = [:]
+    private var results: [ResultKind: UInt64] = [:]
     private(set) var takeovers: [NodeStatus.Takeover] = []
 
     mutating func add(_ result: ResultKind) { results[result, default: 0] += 1 }
@@ -23,5 +24,16 @@ struct Statistics: Sendable {
         if let position = takeovers.lastIndex(where: { $0.journal == journal && $0.epoch == epoch }) {
             takeovers[position].firstDelivery = time
         }
+    }
+
+    func allCounters(namedBy router: Router) -> NodeCounters {
+        var all = counters
+        for (kind, count) in results {
+            let key = NodeCounters.ResultKey(
+                upstream: kind.lane >= 0 ? router.upstreams[kind.lane].name : "", status: kind.status.rawValue,
+                provider: router.providers.name(kind.provider), replyClass: kind.replyClass?.rawValue ?? "")
+            all.results[key, default: 0] += count
+        }
+        return all
     }
 }

@@ -2,25 +2,27 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-extension Node {
-    func upstreamProblems(_ lane: Int, hasHeldMail: Bool, at now: Now) -> [Problem] {
-        guard !router.monitor.health[lane].isOff else { return [] }
+/// Collects an upstream's problems, and describes those that keep mail from reaching it.
+extension UpstreamReport {
+    /// - Parameters:
+    ///   - denial: The finding that the upstream refuses only this node.
+    ///   - isDiskSlow: Whether the disk explains a growing queue.
+    func problems(denial: Problem?, hasHeldMail: Bool, isDiskSlow: Bool, isOnlyUpstream: Bool) -> [Problem] {
+        guard !health.isOff else { return [] }
         let problems: [Problem?] = [
-            circuitProblem(lane, at: now) ?? refusalProblem(lane, at: now) ?? denialProblem(lane, at: now)
-                ?? failureProblem(lane, at: now) ?? checkProblem(lane, at: now),
-            saturationProblem(lane, at: now),
-            stormProblem(lane, hasHeldMail: hasHeldMail, at: now),
-            budgetProblem(lane) ?? quotaProblem(lane, at: now),
-            certificateProblem(lane, at: now),
+            circuitProblem() ?? refusalProblem() ?? denial
+                ?? failureProblem(isOnlyUpstream: isOnlyUpstream) ?? checkProblem(),
+            isDiskSlow ? nil : saturationProblem(),
+            stormProblem(hasHeldMail: hasHeldMail),
+            budgetProblem() ?? quotaProblem(),
+            certificateProblem(),
         ]
-        return problems.compactMap { $0 } + rejectionProblems(lane, at: now) + senderCheckProblems(lane)
-            + router.monitor.sources[lane].problems(of: outbound.lanes[lane].upstream, at: now.instant)
+        return problems.compactMap { $0 } + rejectionProblems() + senderCheckProblems()
+            + router.monitor.sources[lane].problems(of: upstream, at: now.instant)
     }
 
-    private func certificateProblem(_ lane: Int, at now: Now) -> Problem? {
-        let health = router.monitor.health[lane]
+    private func certificateProblem() -> Problem? {
         guard health.isCertificateNearExpiry(at: now.wall), let expiry = health.certificateExpiry else { return nil }
-        let upstream = outbound.lanes[lane].upstream
         let left = expiry - now.wall
         return Problem(
             .upstreamCertificate, severity: .warning, subject: upstream.name,
@@ -33,29 +35,26 @@ extension Node {
             you: "ask its operator to renew the certificate: baton upstreams show \(upstream.name)")
     }
 
-    private func circuitProblem(_ lane: Int, at now: Now) -> Problem? {
-        let health = router.monitor.health[lane]
+    private func circuitProblem() -> Problem? {
         guard let problem = health.problem(at: now.instant) else { return nil }
-        let name = outbound.lanes[lane].upstream.name
         var since = ""
         var next = "as soon as mail needs it"
         if case .down(let began, let probe) = health.condition {
             since = " for \((now.instant - began).short)"
             next = "in \(max(.zero, probe - now.instant).short)"
         }
-        let others = hasUsableUpstream(besides: lane)
-        let waiting = waits.stalled.count(for: lane)
-        let severity: Problem.Severity = others && waiting == 0 ? .warning : .degraded
-        let messages = waiting > 0 ? waiting : nil
+        let others = hasOtherUsableUpstream
+        let severity: Problem.Severity = others && stalled == 0 ? .warning : .degraded
+        let messages = stalled > 0 ? stalled : nil
         let effect =
-            waiting > 0
+            stalled > 0
             ? "messages wait for it; none bounces before its lifetime ends"
             : others ? "its mail uses the other upstreams" : "new mail will wait for it"
         switch problem {
         case .unreachable:
             // Settings that have worked are not the cause.
             let failure = UpstreamFailure(stage: health.failingStage ?? .mail, text: health.lastFailure ?? "")
-            let mistake = health.lastContact == nil ? outbound.lanes[lane].upstream.likelyMistake(behind: failure) : nil
+            let mistake = health.lastContact == nil ? upstream.likelyMistake(behind: failure) : nil
             return Problem(
                 .upstreamDown, severity: severity, subject: name,
                 summary: "\(name) has been unavailable\(since): \(health.lastFailure ?? "unreachable")",
@@ -71,7 +70,7 @@ extension Node {
                 effect: "this node's mail uses the other upstreams, or is delayed by a few seconds; it is still "
                     + "used by \(working.joined(separator: " and "))",
                 baton: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
-                you: outbound.lanes[lane].isDownForConcurrency
+                you: load.isDownForConcurrency
                     ? "lower maximumConnections of \(name) to the provider's limit, so that the nodes share it"
                     : "check this node's network routes, firewall, CA file and address: baton doctor")
         case .loginFailed(let reply):
@@ -84,41 +83,18 @@ extension Node {
         }
     }
 
-    private func budgetProblem(_ lane: Int) -> Problem? {
-        guard let budget = router.cost.overBudget(upstream: lane) else { return nil }
-        let name = outbound.lanes[lane].upstream.name
-        let spent = router.cost.spent(upstream: lane)
-        let (amount, period) = budget == .day ? (spent.day, "today") : (spent.month, "this month")
-        return Problem(
-            .upstreamBudgetSpent, severity: .warning, subject: name,
-            summary: "\(name) has used up its budget for the \(budget.rawValue): \(amount.money) \(period)",
-            effect: "it gets no mail until the next \(budget.rawValue) (UTC) begins",
-            baton: "uses the other upstreams of its routes",
-            you: "to spend more, raise upstreams[].budget, then: baton reload")
-    }
-
-    /// One problem for each upstream that a mailbox provider blocks, or that is recovering from a block.
-    func reputationProblems(at now: Now) -> [Problem] {
-        router.monitor.reputation.notable(at: now.instant).compactMap { upstream, provider, trust in
-            guard trust.state != .open, !(router.monitor.off | router.monitor.authoritative).has(upstream: upstream)
-            else { return nil }
-            return blockProblem(upstream, router.providers.name(provider), trust, now)
-        }
-    }
-
     /// Whether the refusals come from the mailbox provider. A relay host's reply is its own, unless it blames the sending address.
-    private func isBlockedByProvider(_ lane: Int, _ trust: Trust) -> Bool {
+    private func isBlockedByProvider(_ trust: Trust) -> Bool {
         let against = router.classifier.classify(
             code: nil, enhanced: "", text: trust.lastReply, provider: nil, stage: nil
         ).against
-        return outbound.lanes[lane].isDirect || against == .upstream || trust.lastReply.contains(bytes: " IP")
+        return upstream.kind == .mx || against == .upstream || trust.lastReply.contains(bytes: " IP")
             || trust.refusedInBlockByFeedback > 0 && !against.deniesAccess
     }
 
-    private func blockProblem(_ lane: Int, _ provider: String, _ trust: Trust, _ now: Now) -> Problem {
-        let name = outbound.lanes[lane].upstream.name
+    func blockProblem(at provider: String, _ trust: Trust) -> Problem {
         let finding =
-            isBlockedByProvider(lane, trust) ? "\(provider) is blocking \(name)" : "\(name) refuses mail to \(provider)"
+            isBlockedByProvider(trust) ? "\(provider) is blocking \(name)" : "\(name) refuses mail to \(provider)"
         var since = ""
         if let began = trust.since {
             let ago = now.instant - began
@@ -150,14 +126,40 @@ extension Node {
         problem.provider = provider
         return problem.concerning(upstream: name)
     }
-}
 
-extension Double {
-    /// The value as an amount of money, such as `12.50`.
-    fileprivate var money: String {
-        guard let hundredths = Int(exactly: (self * 100).rounded()) else { return description }
-        let rest = hundredths % 100
-        return "\(hundredths / 100).\(rest < 10 ? "0" : "")\(rest)"
+    private var hasOtherUsableUpstream: Bool {
+        router.upstreams.indices.contains {
+            $0 != lane && router.monitor.health[$0].isUsable && checks[$0]?.finding == nil
+        }
+    }
+
+    private func checkProblem() -> Problem? {
+        guard let finding = checks[lane]?.finding else { return nil }
+        let hasOthers = hasOtherUsableUpstream
+        let isLogin = finding.failure.stage == .login
+        let mistake = upstream.likelyMistake(behind: finding.failure) ?? "check the provider's status page"
+        return Problem(
+            finding.isRefusal ? .upstreamLoginFailed : .upstreamDown, severity: hasOthers ? .warning : .degraded,
+            subject: name,
+            summary: "\(name) has failed its check for \((now.instant - finding.since).short): "
+                + "\(finding.failure.stage): \(finding.failure.text)",
+            says: finding.failure.reply?.shortened.description,
+            effect: hasOthers ? "it cannot take mail when it is needed" : "new mail will wait for it",
+            baton: isLogin
+                ? "tries the login rarely, so as not to lock the account, and when the password changes"
+                : "keeps checking it",
+            you: "\(mistake) · to check again: baton upstreams reset \(name)")
+    }
+
+    private func senderCheckProblems() -> [Problem] {
+        return (checks[lane]?.senders ?? [:]).sorted { $0.key < $1.key }.compactMap { _, sender -> Problem? in
+            guard let reply = sender.rejection else { return nil }
+            return Problem(
+                .senderRejected, severity: .warning, subject: "\(sender.address.domainKey) at \(name) in a check",
+                summary: "\(name) rejects the sender \(sender.address) in a check", says: reply,
+                effect: "it cannot take this sender's mail when it is needed", baton: "keeps checking it",
+                you: "verify the address at the provider, or take \(name) off this sender's route")
+        }
     }
 }
 

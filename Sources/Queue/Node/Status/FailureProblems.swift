@@ -3,39 +3,9 @@ internal import Routing
 internal import SMTP
 
 /// The problems of an upstream that accepts connections, but fails or delays mail.
-extension Node {
-    /// Congestion is reported for this long after mail last moved because of it.
-    private static let reportedCongestion = Duration.seconds(30)
-
-    /// The upstream's current trouble; nil if it has none that is worth reporting.
-    func trouble(of lane: Int, at now: Now) -> UpstreamStatus.Trouble? {
-        let results = router.monitor.results[lane]
-        let ejections = router.monitor.outliers[lane].active(at: now.instant)
-        let stall = outbound.lanes[lane].open > 0 ? router.monitor.congestion[lane].stalledFor : nil
-        let move = router.monitor.moves[lane].last
-        let isFailing = results.isFailing(at: now.instant) || !ejections.isEmpty
-        let isCongested =
-            now.instant - router.monitor.congestion[lane].congestedUntil < Node.reportedCongestion
-            && move.map { now.instant - $0.at < Node.reportedCongestion } == true
-        guard isFailing || isCongested || stall ?? .zero >= router.settings.targetDelay else { return nil }
-        let times = router.monitor.congestion[lane].responseTimes
-        let recentMove = move.flatMap {
-            isCongested || !ejections.isEmpty || now.instant - $0.at < .minutes(5) ? $0 : nil
-        }
-        return UpstreamStatus.Trouble(
-            failureShare: isFailing ? results.rate.share : 0, reply: isFailing ? results.lastFailure?.reply : nil,
-            delaySeconds: (stall ?? (router.monitor.isSlow(lane, among: router.peers(of: lane)) ? times.recent : nil))?
-                .inSeconds,
-            usualSeconds: times.usual?.inSeconds,
-            ejectedFor: ejections.map(\.label),
-            ejectedSeconds: ejections.map { max(.zero, $0.until - now.instant).inSeconds }.max(),
-            movedTo: outbound.lanes.indices.filter { recentMove?.upstreams.has(upstream: $0) == true }
-                .map { outbound.lanes[$0].upstream.name })
-    }
-
-    func failureProblem(_ lane: Int, at now: Now) -> Problem? {
-        guard let trouble = trouble(of: lane, at: now) else { return nil }
-        let name = outbound.lanes[lane].upstream.name
+extension UpstreamReport {
+    func failureProblem(isOnlyUpstream: Bool) -> Problem? {
+        guard let trouble else { return nil }
         var symptoms: [String] = []
         let inRow = router.monitor.results[lane].run.failures
         let percent = Int((trouble.failureShare * 100).rounded())
@@ -62,7 +32,7 @@ extension Node {
             if isLate { effect = "that mail bounces, unless the account is at fault" }
             if trouble.reply == nil { effect = "its mail is delayed" }
         }
-        if configuration.upstreams.count == 1 { baton = "has no other upstream, and retries deferred mail" }
+        if isOnlyUpstream { baton = "has no other upstream, and retries deferred mail" }
         if let left = trouble.ejectedSeconds {
             let more = trouble.ejectedFor.count > 3 ? " and more" : ""
             baton =
@@ -86,9 +56,9 @@ extension Node {
         return "the mail went to \(others.joined(separator: " and "))"
     }
 
-    func refusalProblem(_ lane: Int, at now: Now) -> Problem? {
-        guard router.monitor.health[lane].isRefusing else { return nil }
-        let (name, run) = (outbound.lanes[lane].upstream.name, router.monitor.results[lane].run)
+    func refusalProblem() -> Problem? {
+        guard health.isRefusing else { return nil }
+        let run = router.monitor.results[lane].run
         let hasOthers = router.monitor.health.indices.contains {
             router.monitor.health[$0].isUsable && !router.monitor.health[$0].isRefusing
         }
@@ -98,15 +68,14 @@ extension Node {
             severity: hasOthers || !router.monitor.results[lane].isCurrent(at: now.instant) ? .warning : .degraded,
             subject: name,
             summary: "\(name) rejected the last \(run.failures) transactions", says: run.lastReply?.description,
-            effect: effect(of: trouble(of: lane, at: now)),
+            effect: effect(of: trouble),
             baton: (prefersOthers ? "prefers the route's other upstreams, and " : "")
                 + "uses one connection to \(name) until it accepts a message",
             you: "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
     }
 
     /// One problem for each of the few senders that the upstream rejects most.
-    func rejectionProblems(_ lane: Int, at now: Now) -> [Problem] {
-        let name = outbound.lanes[lane].upstream.name
+    func rejectionProblems() -> [Problem] {
         let isAuthoritative = router.monitor.authoritative.has(upstream: lane)
         // `bounces-dropped` reports the null sender.
         let senders = router.monitor.rejectedSenders[lane].notable(at: now.instant).filter { $0.name != "<>" }
@@ -136,11 +105,10 @@ extension Node {
     }
 
     /// Reports a bounce storm that has held mail. The report stays while mail is held, up to a day after the storm's last hold.
-    func stormProblem(_ lane: Int, hasHeldMail: Bool, at now: Now) -> Problem? {
+    func stormProblem(hasHeldMail: Bool) -> Problem? {
         let results = router.monitor.results[lane]
         let isStorm = results.isBounceStorm(at: now.instant)
         guard let hold = results.lastHold, isStorm || hasHeldMail && now.instant - hold < .days(1) else { return nil }
-        let name = outbound.lanes[lane].upstream.name
         return Problem(
             .bounceStorm, severity: hasHeldMail ? .degraded : .warning, subject: name,
             summary: isStorm
@@ -152,5 +120,44 @@ extension Node {
             you: "find the cause: baton upstreams show \(name) · once it is fixed: "
                 + "baton upstreams reset \(name), baton queue release --upstream \(name) · if the rejections are "
                 + "correct: baton queue bounce --upstream \(name)")
+    }
+
+    /// The problem is reported while the upstream is silent, and afterwards while unconfirmed mail from that period is kept.
+    func silenceProblem(_ queue: QueueStatus) -> Problem? {
+        let state = router.monitor.confirmations[lane].state
+        let overdue = queue.overdue?[name] ?? 0
+        guard let silence = state.silence, overdue > 0 || state.isSilent && !health.isOff else {
+            return nil
+        }
+        let hasOther = router.upstreams.indices.contains {
+            router.monitor.health[$0].isUsable && !router.monitor.silent.has(upstream: $0)
+        }
+        var routing =
+            hasOther
+            ? "prefers each route's other upstreams for such mail"
+            : "moves no mail, because no other upstream does better"
+        if router.monitor.authoritative.has(upstream: lane) { routing = "moves no mail, because it is authoritative" }
+        if !state.isSilent { routing = "uses it again" }
+        if silence.isOfDomain || router.monitor.confirmations[lane].hasReportedInSilence {
+            guard state.isSilent else { return nil }
+            return Problem(
+                .upstreamSilent, severity: .warning, subject: name,
+                summary: "\(name) has not yet reported on its latest mail "
+                    + (silence.isOfDomain
+                        ? "to one domain, which may be deferring it" : "from one sender or to one domain"),
+                messages: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
+                baton: "\(routing), until a report on it arrives",
+                you: "see the mail: baton queue list --state unconfirmed --upstream \(name)")
+        }
+        let age = silence.end.map { " --older-than \(max(1, Int((now.wall - $0).inSeconds)))s" } ?? ""
+        return Problem(
+            .upstreamSilent, severity: state.isSilent ? .degraded : .warning, subject: name,
+            summary: silence.end.map { "\(name) reports again, but was silent for up to \(($0 - silence.start).short)" }
+                ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).short); "
+                + "it usually takes \((state.usual ?? .zero).short)",
+            messages: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
+            baton: "\(routing); never resends this mail by itself",
+            you: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "
+                + "--unconfirmed --upstream \(name)\(age) · if it arrived: baton upstreams reset \(name)")
     }
 }

@@ -1,0 +1,123 @@
+internal import Primitives
+internal import Routing
+
+/// One upstream at one moment, from which its status and its problems are derived.
+struct UpstreamReport {
+    /// What the upstream's lane holds.
+    struct Load {
+        var connections = 0
+        var ready = 0
+        var waiting = 0
+        var isPaced = false
+        var isDownForConcurrency = false
+        var lackedQuota: (provider: ProviderID, at: Instant)?
+        var recent = RecentCounts()
+        var totals = ResultTotals()
+    }
+
+    let lane: Int
+    let router: Router
+    let checks: UpstreamChecks
+    let load: Load
+    /// The number of messages that have no other usable upstream.
+    let stalled: Int
+    let now: Now
+
+    var upstream: Upstream { router.upstreams[lane] }
+    var name: String { upstream.name }
+    var health: UpstreamHealth { router.monitor.health[lane] }
+    var trouble: UpstreamStatus.Trouble? { .init(of: lane, router, isConnected: load.connections > 0, at: now) }
+
+    /// - Parameter sentByAll: The recent deliveries through all upstreams.
+    func status(sentByAll: Int, node: String, hostname: String) -> UpstreamStatus {
+        let counts = load.recent
+        let sent = counts.total(.sent, at: now.instant)
+        let deferred = counts.total(.deferred, at: now.instant)
+        let failed = counts.total(.bounced, at: now.instant)
+        let all = sent + deferred + failed
+        var status = UpstreamStatus(
+            name: upstream.name, state: state,
+            wantedShare: router.wantedShare(lane), connections: load.connections,
+            maximumConnections: upstream.maximumConnections)
+        status.share = sentByAll > 0 ? Double(sent) / Double(sentByAll) : nil
+        status.sentPerSecond = counts.perSecond(.sent, at: now.instant)
+        status.transientShare = all > 0 ? Double(deferred) / Double(all) : 0
+        let rejected = failed + counts.total(.failedLate, at: now.instant)
+        status.permanentShare = rejected > 0 ? Double(rejected) / Double(max(all, rejected)) : 0
+        status.medianSeconds = router.monitor.congestion[lane].medianTransaction?.inSeconds
+        status.ready = load.ready
+        status.sent = load.totals.sent
+        status.deferred = load.totals.deferred
+        status.failed = load.totals.bounced
+        status.failure = health.lastFailure ?? checks[lane]?.finding?.failure.description
+        status.testedSeconds = checks[lane]?.passed.map { (now.instant - $0).inSeconds }
+        let tests = [
+            ("connection", status.testedSeconds != nil || status.failure != nil),
+            ("delivery", status.sent > 0),
+        ]
+        status.untested = tests.filter { !$0.1 }.map(\.0)
+        status.trouble = trouble
+        status.bounceStorm = stormProblem(hasHeldMail: false).map { $0.says ?? "" }
+        let moves = router.monitor.moves[lane].counts.map { (router.upstreams[$0.key].name, $0.value) }
+        status.failovers = moves.isEmpty ? nil : Dictionary(moves, uniquingKeysWith: +)
+        if status.state == .down { status.downAt = [node] }
+        if case .down(let since, let probe) = health.condition {
+            status.downSeconds = (now.instant - since).inSeconds
+            status.nextProbeSeconds = max(.zero, probe - now.instant).inSeconds
+        }
+        status.connectSeconds = health.averages.connect?.inSeconds
+        status.greetingSeconds = health.averages.greeting?.inSeconds
+        status.failedConnections = health.averages.failureRate(at: now.instant)
+        status.certificateExpiry = health.certificateExpiry?.rfc3339
+        status.tls = health.tls.isEmpty ? nil : health.tls
+        status.trust = router.monitor.reputation.trust(upstream: lane, at: now.instant)
+        status.blind =
+            !upstream.isConfirmed
+            && !router.monitor.reputation.hasFeedback(upstream: lane, at: now.instant)
+        if let lowest = router.monitor.reputation.lowest(upstream: lane, at: now.instant), lowest.trust < 100 {
+            status.lowestAt = .init(provider: router.providers.name(lowest.provider), trust: lowest.trust)
+        }
+        let confirmations = router.monitor.confirmations[lane].state
+        status.confirmationSeconds = confirmations.usual?.inSeconds
+        if confirmations.isWhollySilent {
+            status.silentSeconds = confirmations.silence.map { (now.wall - $0.start).inSeconds }
+        }
+        if upstream.kind == .mx, !upstream.sourceAddresses.isEmpty {
+            status.sources = router.monitor.sources[lane].statuses(
+                of: upstream, node: node, hostname: hostname,
+                at: now.instant)
+        }
+        status.limits = router.limits.used(upstream: lane, at: now.instant)
+        if upstream.price != nil {
+            let spent = router.cost.spent(upstream: lane)
+            status.spentToday = spent.day
+            status.spentThisMonth = spent.month
+        }
+        return status
+    }
+
+    private var state: UpstreamStatus.State {
+        if health.isDisabled { return .disabled }
+        if case .down = health.condition { return .down }
+        if checks[lane]?.finding != nil { return .down }
+        if health.isRefusing { return .refusing }
+        if trouble != nil || stormProblem(hasHeldMail: false) != nil {
+            return .partial
+        }
+        if router.monitor.confirmations[lane].state.isWhollySilent { return .partial }
+        if health.isRamping { return .ramping }
+        let isBlocked = router.monitor.reputation.notable(at: now.instant).contains {
+            $0.upstream == lane && $0.trust.state != .open
+        }
+        return isBlocked ? .partial : .up
+    }
+}
+
+extension UpstreamReport.Load {
+    init(_ lane: borrowing Lane) {
+        self.init(
+            connections: lane.open, ready: lane.readyCount, waiting: lane.countWaiting(), isPaced: lane.isPaced,
+            isDownForConcurrency: lane.isDownForConcurrency, lackedQuota: lane.lackedQuota, recent: lane.recent,
+            totals: lane.totals)
+    }
+}

@@ -84,7 +84,7 @@ package struct Node: ~Copyable, Sendable {
     package mutating func handle(_ event: NodeEvent, at now: Now, into effects: inout [NodeEffect]) {
         present = now
         if let step = clock.observe(now) {
-            waits.review.messages = 0..<queue.places
+            waits.review.recordClockStep(queue)
             effects.append(.note(.clockStepped(by: step)))
             shared.records.noteClockStep()
             applyRecords(now, &effects)
@@ -199,7 +199,7 @@ package struct Node: ~Copyable, Sendable {
         if draining.isPaused { consider(present.instant) }
         guard state == .serving else { return next }
         consider(queue.nextDue)
-        consider(nextWait)
+        consider(waits.upstreams.nextDeadline(at: present.instant))
         consider(kept.nextReview)
         consider(stallDeadline)
         if !waits.review.isDone || waits.stalled.left > 0 { consider(present.instant) }
@@ -212,10 +212,7 @@ package struct Node: ~Copyable, Sendable {
             if outbound.lanes[index].hasReady() { consider(router.monitor.health[index].holdOpeningUntil) }
             // A rate-limited job whose wait has already ended is waiting for a connection, so it needs no deadline.
             if let at = outbound.lanes[index].nextPaced(), at > present.instant { consider(at) }
-            // Connections are reused from the end of the list, so the first has been idle longest.
-            if let longest = outbound.lanes[index].idle.first, outbound.connections.contains(longest.key) {
-                consider(outbound.connections[longest.key].idleSince + outbound.lanes[index].upstream.idleTimeout)
-            }
+            consider(outbound.nextIdleTimeout(index)?.at)
         }
         consider(sharingDeadline)
         consider(router.limits.nextDeadline(at: present.instant))
@@ -245,16 +242,13 @@ package struct Node: ~Copyable, Sendable {
         reviewJobs(now, &effects)
         reviewStalls(now, &effects)
         moveCongestedJobs(now, &effects)
-        reviewMessages(now)
+        waits.review.reviewMessages(in: &queue, clock, now)
         reviewKeptMail(now, &effects)
-        attendWaits(now)
+        waits.upstreams.tick(&queue, now)
         attendStalled(now, &effects)
         beginDueTries(now, &effects)
         for lane in outbound.lanes.indices {
-            outbound.lanes[lane].takenBack = 0
-            if let until = outbound.lanes[lane].retriesPausedUntil, until <= now.instant {
-                outbound.lanes[lane].retriesPausedUntil = nil
-            }
+            outbound.lanes[lane].tick(at: now.instant)
             probe(lane, now, &effects)
             closeIdle(lane, now, &effects)
             pump(lane, now, &effects)

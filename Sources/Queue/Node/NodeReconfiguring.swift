@@ -48,16 +48,13 @@ extension Node {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
             renewConnections(of: lane, now, &effects)
             router.monitor.settingsChanged(of: lane, at: now.instant)
-            checks[lane] = nil
+            checks.reset(lane)
         }
         // Read the cluster records again, because some may concern new upstreams and limits.
         shared.routing.recordsRead = [:]
         applyRecords(now, &effects)
         for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
-        waits.review.generation += 1
-        waits.review.routesChanged = waits.review.generation
-        waits.review.jobs = 0..<queue.jobs.places
-        waits.review.messages = 0..<queue.places
+        waits.review.recordRouteChange(queue)
         waits.stalled.look(returned: .max)
     }
 

@@ -213,7 +213,7 @@ extension Node {
         if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
         journals.add(key, size: size, to: journal, of: queue)
         guard !record.headerFields.isEmpty else { return key }
-        if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.hasMarkedMail = true }
+        if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.recordMarkedMail() }
         if watchesSenders, !queue[key].categories.isEmpty { shared.senders.learn(record.categoryNames) }
         return key
     }

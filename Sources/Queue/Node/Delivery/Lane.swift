@@ -29,19 +29,21 @@ struct Lane: ~Copyable, Sendable {
     /// The share of connections that retries may use while first tries are waiting.
     private static let retryShare = 0.7
 
+    /// The upstream's index in the router.
+    let index: Int
     private(set) var upstream: Upstream
     /// The recipients per transaction that the upstream announced on its latest connection (RFC 9422).
-    var recipientLimit = Int.max
+    private var recipientLimit = Int.max
     /// Whether reports must be sent with a non-null MAIL FROM, because the upstream is configured or known to refuse the null
     /// reverse-path.
-    var replacesNullSender: Bool
+    private(set) var replacesNullSender: Bool
     /// The recipient count of the last transaction that the upstream rejected for having too many.
-    var refusedCount = Int.max
+    private var refusedCount = Int.max
     /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.perTurn`, the
     /// lane pauses until the next tick, because the rest of the queue may be just as unsendable.
-    var takenBack = 0
+    private var takenBack = 0
     /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
-    var lackedQuota: (provider: ProviderID, at: Instant)?
+    private(set) var lackedQuota: (provider: ProviderID, at: Instant)?
     var isPaused: Bool { takenBack >= QueueReview.perTurn }
     let isDirect: Bool
     /// With direct delivery, jobs wait here, and not in `first`, `retries`, `fresh` or `paced`.
@@ -53,11 +55,11 @@ struct Lane: ~Copyable, Sendable {
     /// Greylisted and direct jobs, each waiting for the connection that was opened for it.
     private var reserved: [(job: JobKey, connection: ConnectionID)] = []
     /// The greylisted job whose source address the next new connection should use.
-    var lastGreylisted: JobKey?
+    private var lastGreylisted: JobKey?
     /// Set while retries wait for a free slot at the upstream (`NodeConcurrency`).
-    var retriesPausedUntil: Instant?
+    private(set) var retriesPausedUntil: Instant?
     /// How often retries were paused since the last delivery.
-    var retryPauses = 0
+    private var retryPauses = 0
     /// Whether the upstream was last marked down because it allowed no further connection.
     var isDownForConcurrency = false
     /// The non-empty queues of jobs that wait for limits, at most one per provider. The most recently served is last.
@@ -66,21 +68,17 @@ struct Lane: ~Copyable, Sendable {
     /// The number of queued jobs per provider, used to divide sending limits among the nodes. There are so few providers that a
     /// linear search beats hashing.
     private(set) var demand: [(provider: ProviderID, count: Int)] = []
-    /// The connections that can take a transaction, most recently used last.
-    var idle: [ConnectionID] = []
-    /// The connections that have sent a final dot, so that the next transaction can be pipelined behind it.
-    var pipelinable: [ConnectionID] = []
-    var open = 0
-    var connecting = 0
-    var busyRetries = 0
+    var pool = ConnectionPool()
+    private var busyRetries = 0
     /// Delivery statistics: recent counts and totals.
-    var recent = RecentCounts()
-    var totals = ResultTotals()
+    private(set) var recent = RecentCounts()
+    private(set) var totals = ResultTotals()
     /// Counts dequeues, so that retries get at most 7 of 10 even with a single connection.
     private var turn = 0
     private let layout = AddressOnly()
 
-    init(_ upstream: Upstream) {
+    init(_ upstream: Upstream, index: Int) {
+        self.index = index
         self.upstream = upstream
         replacesNullSender = !upstream.nullSender
         isDirect = upstream.kind == .mx
@@ -109,14 +107,14 @@ struct Lane: ~Copyable, Sendable {
     var reusableCount: Int { first.count + (retriesPausedUntil == nil ? retries.count : 0) }
 
     /// Whether an idle connection could take any message at once.
-    var isIdle: Bool { !isDirect && !idle.isEmpty }
+    var isIdle: Bool { !isDirect && !pool.idle.isEmpty }
     /// Whether a probe connection may be opened and, with direct delivery, has a domain to connect to.
     var mayProbe: Bool {
-        connecting == 0 && open < upstream.maximumConnections && (!isDirect || sites.network.hasProbeDomains)
+        pool.connecting == 0 && pool.open < upstream.maximumConnections && (!isDirect || sites.network.hasProbeDomains)
     }
 
     func room(allowed: Int) -> ConnectionRoom {
-        ConnectionRoom(allowed: allowed, busy: open - idle.count, slow: sites.slowCount)
+        ConnectionRoom(allowed: allowed, busy: pool.busy, slow: sites.slowCount)
     }
 
     /// Queues a job behind those of the same user and destination.
@@ -126,7 +124,7 @@ struct Lane: ~Copyable, Sendable {
             : .first(first.append(job, for: key, priority: priority))
     }
 
-    mutating func enqueueFresh(_ job: JobKey) -> Standing {
+    private mutating func enqueueFresh(_ job: JobKey) -> Standing {
         fresh.append(job)
         return .fresh
     }
@@ -268,5 +266,78 @@ struct Lane: ~Copyable, Sendable {
             if paced[index].queue.isEmpty { paced.remove(at: index) }
         case .site(let place): sites.remove(at: place)
         }
+    }
+
+    // MARK: Entering
+
+    /// Counts a job that was routed here. It must then enter a queue.
+    mutating func admit(_ key: JobKey, _ job: inout Job) {
+        job.place = .ready(upstream: index)
+        count(1, of: job.provider)
+        if job.greylisting != nil { lastGreylisted = key }
+    }
+
+    mutating func enter(_ key: JobKey, _ job: inout Job, atHead: Bool) {
+        assert(!isDirect)
+        job.standing =
+            if job.needsFreshConnection {
+                enqueueFresh(key)
+            } else if atHead {
+                enqueueFirst(key, priority: job.priority, isRetry: job.isRetry)
+            } else {
+                enqueue(key, for: job.fairKey, priority: job.priority, isRetry: job.isRetry)
+            }
+    }
+
+    mutating func takeLastGreylisted() -> JobKey? { lastGreylisted.take() }
+
+    // MARK: Pauses
+
+    /// Limits one job's immediate retries and one lane's consecutive pauses (about a minute). After that, `delivery.retry` applies.
+    static let maximumConcurrencyRetries: UInt8 = 20
+    private static let shortestPause = Duration.milliseconds(100)
+    private static let longestPause = Duration.seconds(4)
+
+    mutating func tick(at now: Instant) {
+        takenBack = 0
+        if let until = retriesPausedUntil, until <= now { retriesPausedUntil = nil }
+    }
+
+    mutating func countTakenBack() { takenBack += 1 }
+
+    /// Returns false, without pausing, if earlier pauses have not helped.
+    mutating func pauseRetries(random: inout SeededRandom, at now: Instant) -> Bool {
+        guard retryPauses < Lane.maximumConcurrencyRetries else { return false }
+        let pause = min(Lane.shortestPause * (1 << retryPauses), Lane.longestPause)
+        retryPauses += 1
+        retriesPausedUntil = now + pause * (0.75 + 0.5 * random.fraction())
+        return true
+    }
+
+    mutating func resetRetryPauses() { retryPauses = 0 }
+    mutating func beginRetry() { busyRetries += 1 }
+
+    mutating func endRetry() {
+        assert(busyRetries > 0)
+        busyRetries -= 1
+    }
+
+    // MARK: What the upstream has shown
+
+    mutating func record(recipientLimit: Int?) { self.recipientLimit = recipientLimit ?? .max }
+    mutating func recordTooManyRecipients(_ count: Int) { refusedCount = count }
+    mutating func recordLackOfQuota(for provider: ProviderID, at now: Instant) { lackedQuota = (provider, now) }
+    mutating func countLateFailure(at now: Instant) { recent.add(.failedLate, at: now) }
+
+    mutating func count(_ status: Note.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
+        recent.add(kind, at: now)
+        totals.add(status)
+    }
+
+    /// Switches the sender of reports after a rejection, and returns whether to repeat the transaction. If the substitute is
+    /// rejected too, the null reverse-path was not the cause.
+    mutating func switchReportSender() -> Bool {
+        replacesNullSender.toggle()
+        return replacesNullSender
     }
 }

@@ -73,6 +73,8 @@ struct LaneConnection: Sendable {
 }
 
 extension LaneConnection {
+    var assignments: [Handed] { [present, next].compactMap { $0 } }
+
     /// Whether another transaction may be pipelined behind the current one.
     var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }
 

@@ -22,7 +22,7 @@ struct Lanes: ~Copyable, @unchecked Sendable {
     mutating func append(_ upstream: Upstream) {
         let larger = UnsafeMutablePointer<Lane>.allocate(capacity: count + 1)
         larger.moveInitialize(from: lanes, count: count)
-        (larger + count).initialize(to: Lane(upstream))
+        (larger + count).initialize(to: Lane(upstream, index: count))
         lanes.deallocate()
         lanes = larger
         count += 1

@@ -7,11 +7,6 @@ internal import SMTP
 /// Each rejection lowers the connection limit by one, and the message is retried at once on another connection; `UpstreamHealth`
 /// raises the limit slowly. If a node's only connection is rejected, other nodes or programs hold all slots, so retries back off.
 extension Node {
-    /// Limits one job's immediate retries and one lane's consecutive pauses (about a minute). After that, `delivery.retry` applies.
-    private static let maximumConcurrencyRetries: UInt8 = 20
-    private static let shortestPause = Duration.milliseconds(100)
-    private static let longestPause = Duration.seconds(4)
-
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
         _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID,
@@ -29,13 +24,13 @@ extension Node {
         let closing = outbound.connections.contains(id.key) ? 1 : 0
         let mayRetry: Bool
         if source.isDirect {
-            mayRetry = reduceSiteConnections(for: job, without: id, source, now)
+            mayRetry = outbound.reduceSiteConnections(for: queue.jobs[job].direct, without: id, source, now)
         } else {
-            let others = outbound.lanes[lane].open - closing
+            let others = outbound.lanes[lane].pool.open - closing
             router.monitor.record(.concurrencyLimit(others: others), of: lane, at: now.instant)
             mayRetry = others > 0 || pauseRetries(for: job, lane, now)
         }
-        guard mayRetry, queue.jobs[job].concurrencyRetries < Node.maximumConcurrencyRetries else { return [] }
+        guard mayRetry, queue.jobs[job].concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
         queue.jobs[job].concurrencyRetries += 1
         queue.jobs[job].isRetry = true
         queue.jobs[job].hasBegun = false
@@ -46,19 +41,15 @@ extension Node {
     /// Closes the connection, after the transaction that is already pipelined on it.
     private mutating func retire(_ id: ConnectionID, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         outbound.update(id) { $0.messageLimit = 0 }
-        if outbound.lanes[lane].idle.contains(id) { close(id, now, &effects) }
+        if outbound.lanes[lane].pool.idle.contains(id) { close(id, now, &effects) }
     }
 
     /// Pauses the lane's retries. Returns false, without pausing, if another upstream is usable or earlier pauses have not helped.
     private mutating func pauseRetries(for key: JobKey, _ lane: Int, _ now: Now) -> Bool {
         let job = queue.jobs[key]
-        let pauses = outbound.lanes[lane].retryPauses
-        guard !hasOtherUpstream(for: key, than: lane, now), pauses < Node.maximumConcurrencyRetries else {
-            return false
-        }
-        let pause = min(Node.shortestPause * (1 << pauses), Node.longestPause)
-        outbound.lanes[lane].retryPauses += 1
-        outbound.lanes[lane].retriesPausedUntil = now.instant + pause * (0.75 + 0.5 * random.fraction())
+        guard !hasOtherUpstream(for: key, than: lane, now),
+            outbound.lanes[lane].pauseRetries(random: &random, at: now.instant)
+        else { return false }
         // Queue this sender's new mail with the retries, so that it does not delay other senders.
         router.monitor.recordRefusal(of: queue[job.message].senderKey, at: .upstream(lane), now.instant)
         return true

@@ -10,24 +10,7 @@ extension Node {
     ) {
         guard let connection = outbound.connection(id), !connection.isReady else { return }
         let lane = connection.lane
-        var sizeLimit = capabilities.sizeLimit
-        if let own = outbound.lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
-        let messageLimit = min(
-            outbound.lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
-        if !connection.source.isDirect { outbound.lanes[lane].recipientLimit = capabilities.recipientLimit ?? .max }
-        let localAddress = outbound.lanes[lane].sourceIndex(of: facts.source)
-        outbound.update(id) {
-            $0.source.localAddress = localAddress
-            $0.isReady = true
-            $0.source.remote = remote
-            $0.source.isReportedOn = capabilities.dsn
-            $0.capabilities = capabilities
-            $0.sizeLimit = sizeLimit
-            $0.messageLimit = messageLimit
-            $0.isVerified = facts.isVerified
-            $0.idleSince = now.instant
-        }
-        outbound.lanes[lane].connecting -= 1
+        outbound.markReady(id, capabilities, remote: remote, facts, now)
         if state != .serving { return close(id, now, &effects) }
         checks.connected(to: lane, at: now.instant)
         router.monitor.record(.tls(tls), of: lane, at: now.instant)
@@ -47,7 +30,7 @@ extension Node {
         } else if connection.probed != nil {
             close(id, now, &effects)
         } else {
-            outbound.lanes[lane].idle.append(id)
+            outbound.lanes[lane].pool.addIdle(id)
         }
         if changes.contains(.cameUp) { upstreamRecovered(lane, now, &effects) }
         pump(lane, now, &effects)
@@ -68,14 +51,14 @@ extension Node {
         remove(id)
         let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).against }
         // Connections that are still opening count too: a rejection is faster than TLS and a login.
-        if against == .concurrency, outbound.lanes[lane].open > 0, router.monitor.health[lane].condition == .up {
-            router.monitor.record(.concurrencyLimit(others: outbound.lanes[lane].open), of: lane, at: now.instant)
+        if against == .concurrency, outbound.lanes[lane].pool.open > 0, router.monitor.health[lane].condition == .up {
+            router.monitor.record(.concurrencyLimit(others: outbound.lanes[lane].pool.open), of: lane, at: now.instant)
             return pump(lane, now, &effects)
         }
-        if let job = connection.openedFor { sourceFailed(for: job) }
+        if let job = connection.openedFor { queue.sourceFailed(for: job) }
         // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
         // was recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
-        let working = outbound.lanes[lane].open - outbound.lanes[lane].connecting
+        let working = outbound.lanes[lane].pool.open - outbound.lanes[lane].pool.connecting
         let isAlive =
             failure.reply != nil || router.monitor.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
         if working > 0, isAlive, router.monitor.health[lane].condition == .up {
@@ -107,8 +90,7 @@ extension Node {
     mutating func retire(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let connection = outbound.connection(id) else { return }
         guard connection.present != nil else { return close(id, now, &effects) }
-        outbound.connections[id.key].messageLimit = 0
-        outbound.lanes[connection.lane].pipelinable.removeAll { $0 == id }
+        outbound.stopReusing(id)
     }
 
     private func hasRecentContact(_ lane: Int) -> Bool {
@@ -121,7 +103,7 @@ extension Node {
     mutating func reportConnections(_ lane: Int) {
         let areHanging = router.monitor.health[lane].failingStage == .connect && !hasRecentContact(lane)
         router.limits.connectionsChanged(
-            upstream: lane, open: areHanging ? 0 : outbound.lanes[lane].open, at: present.instant)
+            upstream: lane, open: areHanging ? 0 : outbound.lanes[lane].pool.open, at: present.instant)
     }
 
     /// Marks an upstream as down and routes its queued jobs again.
@@ -144,13 +126,15 @@ extension Node {
         }
         reportConnections(lane)
         // Idle connections would leave no room for the probe.
-        for key in outbound.lanes[lane].idle { close(key, now, &effects) }
+        for key in outbound.lanes[lane].pool.idle { close(key, now, &effects) }
         for key in outbound.lanes[lane].drain() {
             leaveLane(key, lane)
             place(key, now, &effects)
         }
         // This failure counts as a try for waiting messages, which may now expire or get a delay warning.
-        if waits.destinations.parkedCount > 0 { reviewParked(after: lane, now, &effects) }
+        if waits.destinations.parkedCount > 0 {
+            waits.destinations.recordUpstreamFailure(unreachableReply(lane), at: now.wall)
+        }
         waits.stalled.look(failed: 1 << Router.Mask(lane))
         attendStalled(now, &effects)
     }
@@ -176,11 +160,7 @@ extension Node {
     }
 
     mutating func closeIdle(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
-        while let longest = outbound.lanes[lane].idle.first, let connection = outbound.connection(longest),
-            connection.idleSince + outbound.lanes[lane].upstream.idleTimeout <= now.instant
-        {
-            close(longest, now, &effects)
-        }
+        while let (id, timeout) = outbound.nextIdleTimeout(lane), timeout <= now.instant { close(id, now, &effects) }
     }
 
     mutating func close(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
@@ -191,11 +171,8 @@ extension Node {
     mutating func remove(_ id: ConnectionID) {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
-        outbound.lanes[lane].open -= 1
+        outbound.lanes[lane].pool.remove(id, wasReady: connection.isReady)
         reportConnections(lane)
-        if !connection.isReady { outbound.lanes[lane].connecting -= 1 }
-        outbound.lanes[lane].idle.removeAll { $0 == id }
-        outbound.lanes[lane].pipelinable.removeAll { $0 == id }
         outbound.connections.remove(id.key)
         if let job = outbound.lanes[lane].takeReserved(id) { enterLane(job, lane, atHead: true) }
         if let site = connection.direct?.site { outbound.lanes[lane].sites.closed(id, to: site) }
@@ -206,7 +183,7 @@ extension Node {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         remove(id)
-        for handed in [connection.present, connection.next].compactMap({ $0 }) {
+        for handed in connection.assignments {
             endStale(handed, connection.source, "the upstream closed the idle connection", now, &effects)
         }
         pump(lane, now, &effects)
@@ -224,19 +201,13 @@ extension Node {
     }
 
     mutating func dotSent(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard outbound.connections.contains(id.key), outbound.connections[id.key].present?.isDotSent == false else {
-            return
-        }
-        let lane = outbound.connections[id.key].lane
-        outbound.connections[id.key].present?.isDotSent = true
-        outbound.connections[id.key].next?.begin(at: now.instant)
-        guard outbound.connections[id.key].mayPipeline, outbound.lanes[lane].upstream.pipelining else { return }
-        if let site = outbound.connections[id.key].direct?.site {
-            outbound.lanes[lane].sites.touch(site)
-        } else {
-            outbound.lanes[lane].pipelinable.append(id)
-        }
+        guard let lane = outbound.recordDot(on: id, now) else { return }
         pump(lane, now, &effects)
+    }
+
+    func unreachableReply(_ lane: Int) -> Reply {
+        let reason = router.monitor.health[lane].lastFailure ?? "unreachable"
+        return Reply(451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
     }
 }
 

@@ -26,42 +26,43 @@ extension Node {
         let lent = router.limits.connections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
-        while outbound.lanes[lane].open > lent, let spare = outbound.lanes[lane].idle.first {
+        while outbound.lanes[lane].pool.open > lent, let spare = outbound.lanes[lane].pool.idle.first {
             if outbound.connection(spare)?.used == 0 {
-                outbound.lanes[lane].idle.removeFirst()
+                outbound.lanes[lane].pool.removeIdle(spare)
                 hand(to: spare, now, &effects)
             }
             if let connection = outbound.connection(spare), connection.present == nil { close(spare, now, &effects) }
         }
         if outbound.lanes[lane].isDirect {
-            let mayOpen = health.mayOpen || outbound.lanes[lane].open == 0
+            let mayOpen = health.mayOpen || outbound.lanes[lane].pool.open == 0
             return pumpDirect(lane, allowed: mayOpen ? lent : 0, now, &effects)
         }
         while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
-            let connection = outbound.lanes[lane].idle.popLast()
+            let connection = outbound.lanes[lane].pool.takeIdle()
         {
             hand(to: connection, now, &effects)
         }
         let allowed = min(health.connections, lent)
-        if lent > 0, health.mayOpen || outbound.lanes[lane].open == 0 {
+        if lent > 0, health.mayOpen || outbound.lanes[lane].pool.open == 0 {
             // Close a used connection to make room for a job that needs a new one.
-            while outbound.lanes[lane].open >= allowed,
-                outbound.lanes[lane].freshCount > outbound.lanes[lane].connecting,
-                let used = outbound.lanes[lane].idle.first
+            while outbound.lanes[lane].pool.open >= allowed,
+                outbound.lanes[lane].freshCount > outbound.lanes[lane].pool.connecting,
+                let used = outbound.lanes[lane].pool.idle.first
             {
                 close(used, now, &effects)
             }
-            while outbound.lanes[lane].open < allowed,
-                outbound.lanes[lane].connecting < outbound.lanes[lane].reusableCount + outbound.lanes[lane].freshCount
+            while outbound.lanes[lane].pool.open < allowed,
+                outbound.lanes[lane].pool.connecting < outbound.lanes[lane].reusableCount
+                    + outbound.lanes[lane].freshCount
             {
-                let job = outbound.lanes[lane].lastGreylisted.take()
+                let job = outbound.lanes[lane].takeLastGreylisted()
                 open(lane, job: job, now, &effects)
             }
         }
         // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
-        guard (allowed...lent).contains(outbound.lanes[lane].open) else { return }
+        guard (allowed...lent).contains(outbound.lanes[lane].pool.open) else { return }
         while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
-            let connection = outbound.lanes[lane].pipelinable.popLast()
+            let connection = outbound.lanes[lane].pool.takePipelinable()
         {
             hand(to: connection, now, &effects)
         }
@@ -73,10 +74,9 @@ extension Node {
         _ lane: Int, to target: DirectTarget? = nil, job: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]
     ) -> ConnectionID {
         let key = outbound.connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: now.instant))
-        outbound.lanes[lane].open += 1
+        outbound.lanes[lane].pool.beginConnecting()
         reportConnections(lane)
-        outbound.lanes[lane].connecting += 1
-        let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { requiredSource(of: $0, lane) })
+        let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { queue.requiredSource(of: $0, lane) })
         if source != nil { outbound.connections[key].openedFor = job }
         effects.append(
             .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, target: target, source: source))
@@ -106,7 +106,7 @@ extension Node {
                 continue
             }
             if takeBackUnsendable(key, lane, now) {
-                outbound.lanes[lane].takenBack += 1
+                outbound.lanes[lane].countTakenBack()
                 continue
             }
             if let lack = outbound.connections[id.key].lack(
@@ -120,7 +120,7 @@ extension Node {
                 continue
             }
             guard isGranted(key, lane, now) else { continue }
-            if queue.jobs[key].greylisting != nil, key != reserved, let source = requiredSource(of: key, lane),
+            if queue.jobs[key].greylisting != nil, key != reserved, let source = queue.requiredSource(of: key, lane),
                 source != outbound.connections[id.key].source.localAddress
             {
                 if startOnIdleConnection(key, from: source, insteadOf: id, now, &effects) { continue }
@@ -130,12 +130,7 @@ extension Node {
             queue.jobs[key].hasToken = false
             return transact(key, on: id, now, &effects)
         }
-        if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.touch(site) }
-        if outbound.connections[id.key].present == nil {
-            outbound.lanes[lane].idle.append(id)
-        } else if outbound.connections[id.key].present?.isDotSent == true {
-            outbound.lanes[lane].pipelinable.append(id)
-        }
+        outbound.putBack(id)
     }
 
     /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
@@ -143,7 +138,7 @@ extension Node {
         if takeBackForRule(key, lane, now) { return true }
         guard !waits.destinations.isEmpty || router.hasWindows else { return false }
         let provider = queue.jobs[key].provider
-        let reserved = queue.jobs[key].hasToken ? nextRecipients(of: key, lane) : nil
+        let reserved = queue.jobs[key].hasToken ? outbound.lanes[lane].nextRecipients(of: key, queue) : nil
         guard !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now)
         else { return false }
         outbound.lanes[lane].count(-1, of: provider)
@@ -171,19 +166,13 @@ extension Node {
         let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
         let journal = queue[message].journal
         let transaction = outbound.transactions.insert(TransactionState(connection: id, journal: journal)).number
-        queue[message].attempts += 1
-        queue[message].hasBegun = true
-        let attempt = queue[message].attempts
         let upstream = outbound.lanes[lane].upstream.name
-        for recipient in recipients {
-            queue[message].recipients[Int(recipient)].openAttempt = attempt
-            queue[message].recipients[Int(recipient)].upstream = upstream
-        }
+        let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
         queue.jobs[key].place = .running(id)
-        outbound.stalls.lastActivity = now.instant
+        outbound.stalls.recordActivity(at: now.instant)
         queue.jobs[key].hasBegun = true
         queue.jobs[key].needsFreshConnection = false
-        if queue.jobs[key].isRetry { outbound.lanes[lane].busyRetries += 1 }
+        if queue.jobs[key].isRetry { outbound.lanes[lane].beginRetry() }
         let handed = LaneConnection.Handed(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued,
@@ -213,34 +202,17 @@ extension Node {
     /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
     private mutating func splitIfLong(_ key: JobKey, for id: ConnectionID) {
         let lane = outbound.connections[id.key].lane
-        let domainLimit = outbound.connections[id.key].capabilities.domainLimit
-        var limit = outbound.lanes[lane].maximumRecipients
-        if let site = outbound.connections[id.key].direct?.site {
-            let announced = outbound.connections[id.key].capabilities.recipientLimit ?? .max
-            limit = max(1, min(limit, announced, outbound.lanes[lane].sites[health: site].refusedCount / 2))
-        }
-        let all = queue.jobs[key].recipients
-        guard all.count > limit || domainLimit != nil else { return }
-        var now = Array(all.prefix(limit))
-        if let domainLimit {
-            let message = queue.jobs[key].message
-            var domains: Set<String> = []
-            now = now.filter { recipient in
-                let domain = queue[message].recipients[Int(recipient)].address.domainKey
-                if domains.count < domainLimit { domains.insert(domain) }
-                return domains.contains(domain)
-            }
-            guard now.count < all.count else { return }
-        }
+        guard let (first, limit) = outbound.firstTransaction(of: key, queue, on: id) else { return }
         router.limits.reduce(
-            upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane) - now.count,
+            upstream: lane, provider: queue.jobs[key].provider,
+            recipients: outbound.lanes[lane].nextRecipients(of: key, queue) - first.count,
             at: present.instant)
-        let chosen = Set(now)
-        let rest = all.filter { !chosen.contains($0) }
-        queue.jobs[key].recipients = now
+        let chosen = Set(first)
+        let rest = queue.jobs[key].recipients.filter { !chosen.contains($0) }
+        queue.jobs[key].recipients = first
         let size = limit * Node.transactionsPerJob
         for start in stride(from: 0, to: rest.count, by: size).reversed() {
-            let part = splitOff(Array(rest[start...].prefix(size)), from: key)
+            let part = queue.splitOff(Array(rest[start...].prefix(size)), from: key)
             let job = queue.jobs[part]
             queue.jobs[part].place = .ready(upstream: lane)
             outbound.lanes[lane].count(1, of: job.provider)
@@ -253,33 +225,11 @@ extension Node {
         }
     }
 
-    /// Creates a job in the same try, not yet queued at any upstream, for recipients that were removed from the given job.
-    mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
-        var job = queue.jobs[key]
-        job.recipients = recipients
-        job.place = .unplaced
-        job.standing = .none
-        job.hasToken = false
-        job.countedBy = nil
-        queue[job.message].jobs += 1
-        let part = queue.jobs.insert(job)
-        queue.claim(part)
-        return part
-    }
-
     /// Queues a job in a lane. A job that has already had a transaction goes to the head.
     mutating func enterLane(_ key: JobKey, _ lane: Int, atHead: Bool = false) {
-        let (fairKey, priority) = (queue.jobs[key].fairKey, queue.jobs[key].priority)
-        let (isRetry, isFirst) = (queue.jobs[key].isRetry, atHead || queue.jobs[key].hasBegun)
+        let isFirst = atHead || queue.jobs[key].hasBegun
         if outbound.lanes[lane].isDirect { return enterSite(key, lane, atHead: isFirst) }
-        queue.jobs[key].standing =
-            if queue.jobs[key].needsFreshConnection {
-                outbound.lanes[lane].enqueueFresh(key)
-            } else if isFirst {
-                outbound.lanes[lane].enqueueFirst(key, priority: priority, isRetry: isRetry)
-            } else {
-                outbound.lanes[lane].enqueue(key, for: fairKey, priority: priority, isRetry: isRetry)
-            }
+        outbound.lanes[lane].enter(key, &queue.jobs[key], atHead: isFirst)
     }
 
     /// Whether a message that the upstream cannot carry may use no other: a large message must not bypass a scanner. The operator's
@@ -319,7 +269,7 @@ extension Node {
         var response: Duration?
         if result.connectionUsable, present.isDotSent, queue.jobs.contains(present.job),
             queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit,
-            let since = waitingSince(present, lastProgress: outbound.connections[id.key].lastProgress)
+            let since = outbound.waitingSince(present, lastProgress: outbound.connections[id.key].lastProgress)
         {
             response = now.instant - since
         }
@@ -328,16 +278,16 @@ extension Node {
             next?.begin(at: now.instant)
             outbound.connections[id.key].present = next.take()
             outbound.connections[id.key].idleSince = now.instant
-            outbound.lanes[lane].pipelinable.removeAll { $0 == id }
+            outbound.lanes[lane].pool.removePipelinable(id)
             if outbound.connections[id.key].present == nil {
                 if outbound.connections[id.key].used >= outbound.connections[id.key].messageLimit || state != .serving
                     || router.monitor.health[lane].isOff
-                    || router.monitor.health[lane].isRefusing && outbound.lanes[lane].open > 1
-                    || outbound.lanes[lane].open > router.limits.connections(upstream: lane, at: now.instant)
+                    || router.monitor.health[lane].isRefusing && outbound.lanes[lane].pool.open > 1
+                    || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: now.instant)
                 {
                     close(id, now, &effects)
                 } else {
-                    outbound.lanes[lane].idle.append(id)
+                    outbound.lanes[lane].pool.addIdle(id)
                 }
             }
         } else {
@@ -366,12 +316,12 @@ extension Node {
         else { return false }
         let lane = outbound.connections[id.key].lane
         // Only if no other connection would take the job sooner, and the current message is not large.
-        return outbound.lanes[lane].reusableCount > outbound.lanes[lane].open
+        return outbound.lanes[lane].reusableCount > outbound.lanes[lane].pool.open
             && outbound.lanes[lane].upstream.pipelining
             && queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit
             && router.monitor.checkConnections(to: lane, at: now.instant).isUsable
             && !router.monitor.health[lane].isRefusing
-            && outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: now.instant)
+            && outbound.lanes[lane].pool.open <= router.limits.connections(upstream: lane, at: now.instant)
     }
 
     package mutating func permitsFinalDot(transaction: UInt64, at now: Now) -> Bool {

@@ -4,12 +4,6 @@ internal import SMTP
 
 /// Tells the `UpstreamMonitor` which failures an upstream has caused, and acts on its ejections.
 extension Node {
-    mutating func mail(of job: JobKey) -> MailKey {
-        let key = queue.jobs[job].message
-        let domain = queue[key].recipients.read(Int(queue.jobs[job].recipients[0])) { $0.address.destinationKey }
-        return MailKey(sender: queue[key].senderKey, domain: domain, provider: queue.jobs[job].provider)
-    }
-
     /// Counts the job's earlier failures against their upstreams, now that the upstream `witness` has accepted the same job.
     mutating func blameEarlierFailures(of job: JobKey, witness: Int, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let failures = queue.jobs[job].failures else { return }
@@ -24,7 +18,7 @@ extension Node {
     ) {
         let names = names(of: queue.jobs[job].message, queue.jobs[job].recipients[0], queue.jobs[job].provider)
         let ejected = router.monitor.blame(
-            failure, for: mail(of: job), names, witness: witness, alternatives: usableUpstreams(for: job),
+            failure, for: queue.mail(of: job), names, witness: witness, alternatives: usableUpstreams(for: job),
             at: now.instant)
         if let ejected { noteEjection(ejected, after: failure, now, &effects) }
     }

@@ -95,22 +95,13 @@ extension Node {
         let untried = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & ~queue.jobs[job].tried
         for lane in outbound.lanes.indices where untried.has(upstream: lane) {
             guard
-                hasLongBacklog(lane, for: queue.jobs[job].provider)
+                outbound.lanes[lane].hasLongBacklog(for: queue.jobs[job].provider, router)
                     || isTemporary
                         && !router.monitor.allowsFailover(to: lane, for: queue[key].senderKey, at: now.instant)
             else { continue }
             queue.jobs[job].tried |= Router.Mask.only(lane)
             queue.jobs[job].isRefusedPermanently = false
         }
-    }
-
-    /// Whether the upstream's rate-limited backlog exceeds a minute. Mail that failed over to it could wait longer than an outage.
-    private func hasLongBacklog(_ lane: Int, for provider: ProviderID) -> Bool {
-        guard outbound.lanes[lane].isPaced else { return false }
-        let rate = outbound.lanes[lane].upstream.rates.map(\.perSecond).min() ?? .infinity
-        let ofProvider = outbound.lanes[lane].demand.first { $0.provider == provider }?.count ?? 0
-        return max(Double(outbound.lanes[lane].countWaiting()) / rate, Double(ofProvider) / router.pace(lane, provider))
-            > 60
     }
 
     /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held

@@ -34,32 +34,16 @@ extension Node {
             meaning.replyClass == .greylisted ? Greylisting(lane: lane, source: source) : nil
     }
 
-    /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
-    func requiredSource(of key: JobKey, _ lane: Int) -> Int? {
-        guard queue.jobs.contains(key), let greylisting = queue.jobs[key].greylisting, greylisting.lane == lane else {
-            return nil
-        }
-        return greylisting.source
-    }
-
-    /// A connection that was opened for this job failed.
-    mutating func sourceFailed(for key: JobKey) {
-        guard queue.jobs.contains(key) else { return }
-        queue.jobs[key].greylisting?.failedToConnect()
-        let job = queue.jobs[key]
-        for recipient in job.recipients { queue[job.message].recipients[Int(recipient)].greylisting = job.greylisting }
-    }
-
     /// Starts the job on an idle connection that has its source address. Returns false if there is none.
     mutating func startOnIdleConnection(
         _ key: JobKey, from source: Int, insteadOf id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]
     ) -> Bool {
         let lane = outbound.connections[id.key].lane
-        let position = outbound.lanes[lane].idle.lastIndex {
+        let match = outbound.lanes[lane].pool.idle.last {
             outbound.connections[$0.key].source.localAddress == source
         }
-        guard let position, !queue.jobs[key].needsFreshConnection else { return false }
-        let match = outbound.lanes[lane].idle.remove(at: position)
+        guard let match, !queue.jobs[key].needsFreshConnection else { return false }
+        outbound.lanes[lane].pool.removeIdle(match)
         hand(to: match, reserved: key, now, &effects)
         return true
     }

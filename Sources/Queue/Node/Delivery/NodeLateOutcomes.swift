@@ -4,15 +4,6 @@ internal import Journal
 internal import Primitives
 internal import SMTP
 
-/// A transaction that was in flight when this node lost its journal (`protocol.md`, 'Delivering').
-struct Orphan: Sendable {
-    let journal: JournalID
-    let epoch: UInt64
-    let message: MessageID
-    let attempt: UInt32
-    let recipients: [UInt32]
-}
-
 /// Late outcomes: results that a former owner of a journal learns, and that the current owner commits.
 extension Node {
     /// How long a new owner waits for late outcomes before it retries the open attempts of a released epoch.
@@ -40,13 +31,9 @@ extension Node {
             guard case .busy(let job) = queue[key].recipients[recipient].state, queue.jobs.contains(job) else {
                 continue
             }
-            if !withdraw(job), case .running(let id) = queue.jobs[job].place, let connection = outbound.connection(id) {
-                for handed in [connection.present, connection.next].compactMap({ $0 }) where handed.job == job {
-                    outbound.transactions[SlabKey(number: handed.id)].orphan = Orphan(
-                        journal: queue[key].journal, epoch: epoch, message: queue[key].id,
-                        attempt: handed.attempt, recipients: handed.recipients)
-                    if !handed.isDotSent { effects.append(.interrupt(id, transaction: handed.id)) }
-                }
+            if !withdraw(job), case .running(let id) = queue.jobs[job].place {
+                outbound.orphan(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
+                outbound.interrupt(job, on: id, &effects)
             }
             removeJob(job)
         }
@@ -58,52 +45,14 @@ extension Node {
         _ orphan: Orphan, _ results: [SMTP.RecipientResult], _ source: LaneConnection.Source, _ now: Now,
         _ effects: inout [NodeEffect]
     ) {
-        var record = OutcomeRecord(
-            message: orphan.message, attempt: orphan.attempt, time: now.wall,
-            upstream: outbound.lanes[source.lane].upstream.name, remote: source.remote, results: [])
-        for (recipient, result) in zip(orphan.recipients, results) {
-            switch result.outcome {
-            case .delivered(let reply):
-                record.results.append(final(.delivered, recipient, reply, isReportedOn: source.isReportedOn))
-            case .failed(let reply) where !isAboutAccess(reply, at: result.stage) && !configuration.softBounce:
-                record.results.append(final(.failed, recipient, reply))
-            default: break
-            }
-        }
+        let record = orphan.outcome(
+            of: results, at: outbound.lanes[source.lane].upstream.name, source, router.classifier,
+            softBounce: configuration.softBounce, now)
         sendLateOutcomes(record, in: orphan.journal, orphan.epoch, now, &effects)
     }
 
-    /// Whether a reply denies this node access, as by demanding a login. That does not reject the message, which is
-    /// retried.
-    private func isAboutAccess(_ reply: Reply, at stage: Stage) -> Bool {
-        reply.speaksOfUpstream(at: stage) || reply.deniesClientHost
-            || router.classifier.classify(reply, at: stage, provider: nil).against.deniesAccess
-    }
-
-    private func final(
-        _ status: Journal.RecipientResult.Status, _ recipient: UInt32, _ reply: Reply, isReportedOn: Bool = false
-    ) -> Journal.RecipientResult {
-        var result = Journal.RecipientResult(
-            recipient: recipient, status: status, code: UInt16(clamping: reply.code),
-            enhanced: reply.enhanced?.description ?? "", reply: Array(reply.text.prefix(Settlement.replyLimit)))
-        result.isReportedOn = isReportedOn
-        return result
-    }
-
     private mutating func sendLateOutcomes(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
-        var record = OutcomeRecord(
-            message: queue[settlement.message].id, attempt: settlement.attempt, time: now.wall,
-            upstream: settlement.upstream,
-            remote: settlement.remote, results: [])
-        for (recipient, verdict) in settlement.verdicts {
-            switch verdict {
-            case .delivered(let reply):
-                record.results.append(
-                    final(.delivered, recipient, reply, isReportedOn: settlement.isReportedOn))
-            case .failed(let reply): record.results.append(final(.failed, recipient, reply))
-            default: break
-            }
-        }
+        let record = settlement.lateOutcome(of: queue[settlement.message].id, now)
         sendLateOutcomes(
             record, in: queue[settlement.message].journal,
             journals[queue[settlement.message].journal]?.epoch ?? 0, now, &effects)
@@ -158,14 +107,14 @@ extension Node {
                 let late = cluster.lateOutcomes.usable(
                     for: queue[key].id, recipient: UInt32(recipient), in: queue[key].journal,
                     ownerEpoch: journals.epoch(of: queue[key].journal)),
-                let (record, verdict) = verdict(of: late),
+                let (record, verdict) = late.decoded(),
                 // Ignore the outcome if the recipient has since been queued again because that upstream failed to deliver.
                 !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
             if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key, now) {
                 continue
             }
-            leaveParked([recipient], of: key, now)
+            waits.leaveParked([recipient], of: key, in: &queue, now)
             // Hold the recipient, so that no try begins while the header is read for a bounce.
             queue[key].recipients[recipient].state = .held
             effects.append(.note(.lateOutcome(queue[key].id, isUsed: true)))
@@ -188,27 +137,8 @@ extension Node {
 
     /// Discards an unqueued job without counting its try, and makes its recipients due.
     mutating func returnRecipients(of job: JobKey, to key: MessageKey, _ now: Now) {
-        for recipient in queue.jobs[job].recipients {
-            queue[key].recipients[Int(recipient)].tries -= 1
-            queue[key].recipients[Int(recipient)].state = .waiting(until: now.instant)
-        }
+        queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
         removeJob(job)
         queue[key].jobs -= 1
-    }
-
-    private func verdict(of late: LateOutcome) -> (OutcomeRecord, Verdict)? {
-        // A valid outcome has one reply, an upstream name and a host name. Limit its size, because these are copied into a frame.
-        guard late.outcome.count <= 4 * Settlement.replyLimit,
-            case .outcome(let record)? = try? Frame.decodeRecord(
-                kind: FrameKind.outcome.rawValue, body: late.outcome, at: 0, content: .located),
-            let result = record.results.first, result.recipient == late.recipient
-        else { return nil }
-        let reply = Reply(
-            Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
-        switch result.status {
-        case .delivered: return (record, .delivered(reply))
-        case .failed: return (record, .failed(reply))
-        default: return nil
-        }
     }
 }

@@ -29,7 +29,7 @@ extension Node {
         }
         expireLate(&settlement, now)
         settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
-        settlement.needsNotice = needsNotice(settlement)
+        settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         if settlement.isLate, !settlement.needsNotice {
             // These recipients were woken for a delay warning that they do not want. Do not wake them again.
             let isInterrupted = settlement.verdicts.contains {
@@ -43,7 +43,9 @@ extension Node {
             let run = content.runs.first, run.offset >= content.frameOffset,
             run.offset - content.frameOffset + UInt64(run.count) <= UInt64(frame.count)
         {
-            let (start, limit) = (Int(run.offset - content.frameOffset), quotedLimit(settlement))
+            let (start, limit) = (
+                Int(run.offset - content.frameOffset), settlement.quotedLimit(queue[settlement.message])
+            )
             return write(
                 settlement, original: Array(frame[start..<start + min(Int(run.count), limit)]), now, &effects)
         }
@@ -55,7 +57,7 @@ extension Node {
         if let job = settlement.job { queue.jobs[job].place = .settling }
         let ticket = self.ticket()
         outbound.settling[ticket] = settlement
-        let limit = quotedLimit(settlement)
+        let limit = settlement.quotedLimit(queue[settlement.message])
         effects.append(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
 
@@ -80,7 +82,7 @@ extension Node {
         batch.verdicts = Array(settlement.verdicts[..<Settlement.recipientsPerBatch])
         batch.asker = nil
         rest.verdicts = Array(settlement.verdicts[Settlement.recipientsPerBatch...])
-        if returnsWhole(batch) { rest.mayReturnWhole = false }
+        if batch.returnsWhole(queue[batch.message]) { rest.mayReturnWhole = false }
         writeOutcomes(batch, original: original, now, &effects)
         readOriginal(for: rest, &effects)
     }
@@ -125,7 +127,9 @@ extension Node {
                 tries: tries, age: now.wall - queue[key].start, route: settlement.job.map { queue.jobs[$0].route })
             if egress.faulty != 0, let job = settlement.job { noteDeferred(job, at: settlement.upstream) }
         }
-        var isWhole = settlement.needsNotice && returnsWhole(settlement) && original.count == queue[key].contentCount
+        var isWhole =
+            settlement.needsNotice && settlement.returnsWhole(queue[settlement.message])
+            && original.count == queue[key].contentCount
         while !rest.isEmpty {
             let chunk = rest.prefix(Settlement.recipientsPerOutcome)
             rest = rest.dropFirst(chunk.count)
@@ -150,7 +154,9 @@ extension Node {
         record.results.reserveCapacity(chunk.count)
         for (recipient, verdict) in chunk {
             record.results.append(
-                apply(verdict, to: Int(recipient), of: key, wait: wait, isReplyCut: chunk.count > 10, now))
+                queue[key].apply(
+                    verdict, to: Int(recipient), wait: wait, isReplyCut: chunk.count > 10,
+                    uncertain: configuration.uncertain, now))
             // Mail can be greylisted and then be handed over on its way to another MX host, which counts as not sent.
             if let greylisting = queue[key].recipients[Int(recipient)].greylisting,
                 [.deferred, .notSent].contains(record.results.last?.status),
@@ -177,55 +183,6 @@ extension Node {
         journals.follow(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, asker))
     }
 
-    /// Applies a verdict to the recipient's state, and returns the result for the outcome frame.
-    private mutating func apply(
-        _ verdict: Verdict, to recipient: Int, of key: MessageKey, wait: Duration, isReplyCut: Bool, _ now: Now
-    ) -> Journal.RecipientResult {
-        let limit = isReplyCut ? Settlement.shortReplyLimit : Settlement.replyLimit
-        var text = verdict.text
-        if text.count > limit { text = Array(text.characterSafePrefix(limit)) }
-        let reply = verdict.reply
-        var result = Journal.RecipientResult(
-            recipient: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
-            enhanced: reply?.enhanced?.description ?? "", reply: text,
-            tries: queue[key].recipients.read(recipient) { $0.tries })
-        queue[key].recipients[recipient].openAttempt = 0
-        queue[key].recipients[recipient].redirect = ""
-        switch verdict {
-        case .delivered: queue[key].finish(recipient, .delivered)
-        case .failed, .givenUp: queue[key].finish(recipient, .failed)
-        case .suppressed:
-            result.isSuppressed = true
-            queue[key].finish(recipient, .failed)
-        case .expired: queue[key].finish(recipient, .expired)
-        case .deferred:
-            result.due = now.wall + wait
-            queue[key].recipients[recipient].state = .waiting(until: now.instant + wait)
-        case .withheld:
-            result.isHeld = true
-            queue[key].recipients[recipient].state = .held
-        case .unanswered:
-            queue[key].isUncertain = true
-            queue[key].pendingCommand?.wasUnanswered = true
-            if configuration.uncertain == .hold {
-                result.isHeld = true
-                queue[key].recipients[recipient].state = .held
-            } else {
-                result.due = now.wall + wait
-                queue[key].recipients[recipient].state = .waiting(until: now.instant + wait)
-            }
-        case .notSent, .stillWaiting:
-            // The try is still in progress. After a crash it restarts at once, and must not be counted twice.
-            result.due = now.wall
-            result.tries = max(result.tries, 1) - 1
-        }
-        if !queue[key].recipients.state(recipient).isFinished {
-            let line = reply?.description ?? String(decoding: text, as: UTF8.self)
-            queue[key].recipients[recipient].lastReply = String(line.prefix(256))
-        }
-        return result
-    }
-
     private mutating func continueOrEndJob(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
         let key = settlement.message
         guard let job = settlement.job else {
@@ -239,10 +196,7 @@ extension Node {
             queue.jobs[job].generation < waits.review.routesChanged
             && queue.jobs[job].tried | queue.jobs[job].stalledAt == 0
         if queue[key].pendingCommand != nil || settlement.continuing.isEmpty || state != .serving || isOutdated {
-            for recipient in settlement.continuing {
-                queue[key].recipients[Int(recipient)].tries -= 1
-                queue[key].recipients[Int(recipient)].state = .waiting(until: now.instant)
-            }
+            queue[key].undoTry(of: settlement.continuing, until: now.instant)
             return endJob(job, now, &effects)
         }
         queue.jobs[job].recipients = settlement.continuing
@@ -323,8 +277,7 @@ extension Node {
         statistics.recent.add(kind, at: now.instant)
         if let lane {
             // The upstream's statistics count a 5xx reply as a bounce, even if the mail fails over or is held.
-            outbound.lanes[lane].recent.add(result.code >= 500 ? .bounced : kind, at: now.instant)
-            outbound.lanes[lane].totals.add(status)
+            outbound.lanes[lane].count(status, as: result.code >= 500 ? .bounced : kind, at: now.instant)
         }
         let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
         statistics.add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))

@@ -23,7 +23,7 @@ extension Node {
         leaveLane(key, lane)
         returnRecipients(of: key, to: message, now)
         queue.scheduleAfterJob(message, at: now.instant)
-        outbound.lanes[lane].takenBack += 1
+        outbound.lanes[lane].countTakenBack()
         return true
     }
 
@@ -31,13 +31,14 @@ extension Node {
     mutating func noteWaitingForQuota(_ key: JobKey, at upstreams: Router.Mask, _ now: Now) {
         guard queue.jobs[key].priority >= 0 else { return }
         for lane in outbound.lanes.indices where upstreams.has(upstream: lane) {
-            outbound.lanes[lane].lackedQuota = (queue.jobs[key].provider, now.instant)
+            outbound.lanes[lane].recordLackOfQuota(for: queue.jobs[key].provider, at: now.instant)
         }
     }
 
     private func lacksQuota(_ key: JobKey, _ lane: Int) -> Bool {
         router.isQuotaExhausted(
-            upstream: lane, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, lane),
+            upstream: lane, provider: queue.jobs[key].provider,
+            recipients: outbound.lanes[lane].nextRecipients(of: key, queue),
             priority: queue.jobs[key].priority)
     }
 }

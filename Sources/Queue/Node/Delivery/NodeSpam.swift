@@ -22,7 +22,7 @@ extension Node {
     /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
     /// opinions, the job bounces if the second upstream rejected all of those messages too, and is otherwise deferred.
     mutating func secondOpinion(for job: JobKey, after lane: Int, _ now: Now) -> FailoverPolicy.Decision {
-        let mail = mail(of: job)
+        let mail = queue.mail(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = opinionKey(job, rejectedBy: lane)
         if inbound.clients.reserve(.opinions, of: .judged(sender), within: [Node.opinions], at: now.wall) == nil {

@@ -15,7 +15,7 @@ extension Node {
     ) {
         let transaction = outbound.transactions.remove(SlabKey(number: handed.id))
         let lane = source.lane
-        if handed.isRetry { outbound.lanes[lane].busyRetries -= 1 }
+        if handed.isRetry { outbound.lanes[lane].endRetry() }
         if isStale {
             router.limits.giveBack(
                 upstream: lane, provider: handed.provider, recipients: handed.recipients.count, at: now.instant)
@@ -72,7 +72,8 @@ extension Node {
             switch result.outcome {
             case .delivered(let reply):
                 found.evidence.delivered += 1
-                noteDelivery(to: queue[key].recipients.read(Int(recipient)) { $0.address }, handed.provider, now)
+                shared.outages.recordDelivery(
+                    to: queue[key].recipients.read(Int(recipient)) { $0.address }, handed.provider, now)
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
                     found.hasAccessAgain = true
                 }
@@ -148,7 +149,8 @@ extension Node {
         // One small site's trouble is not the upstream's.
         let isOfSite = queue.jobs[job].provider == .other && found.failed.allSatisfy { $0.failure.cause == .unknown }
         let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.direct : 0)
-        awaitUpstreams(settlement.message, awaited, isAccess: found.isAccessRefused, now)
+        waits.upstreams.add(settlement.message, of: &queue, awaiting: awaited)
+        if found.isAccessRefused { waits.upstreams.scheduleProbes(of: awaited, among: outbound.lanes.indices, now) }
         awaitUnusableUpstreams(for: job, now)
         if found.objection?.kind == .spam, found.evidence.refusal == nil { return }
         guard found.evidence.delivered == 0, !found.evidence.isKnownDestinationFault else { return }
@@ -256,7 +258,7 @@ extension Node {
                 let site = outbound.lanes[lane].sites.touch(.hosts(name))
                 outbound.lanes[lane].sites[health: site].refusedCount = results.count
             } else {
-                outbound.lanes[lane].refusedCount = results.count
+                outbound.lanes[lane].recordTooManyRecipients(results.count)
             }
             return "too many recipients for one transaction"
         }
@@ -264,9 +266,7 @@ extension Node {
         guard isReport, outbound.lanes[lane].upstream.nullSender, !outbound.lanes[lane].isDirect,
             results.allSatisfy({ $0.refusesSender })
         else { return nil }
-        // Switch senders once. If the substitute is rejected too, the null reverse-path was not the cause.
-        outbound.lanes[lane].replacesNullSender.toggle()
-        return outbound.lanes[lane].replacesNullSender ? "the upstream rejects the null sender" : nil
+        return outbound.lanes[lane].switchReportSender() ? "the upstream rejects the null sender" : nil
     }
 
     // MARK: Upstream health and reputation
@@ -298,7 +298,7 @@ extension Node {
             // Throttling at MAIL applies to the whole upstream, not to one provider.
             router.limits.rateLimited(upstream: lane, provider: stage == .mail ? nil : handed.provider, at: now.instant)
         }
-        let changes = router.monitor.record(found.evidence, of: lane, for: mail(of: handed.job), at: now)
+        let changes = router.monitor.record(found.evidence, of: lane, for: queue.mail(of: handed.job), at: now)
         guard changes.rawValue != 0 || found.hasAccessAgain else { return }
         let name = outbound.lanes[lane].upstream.name
         if changes.contains(.cameUp) { upstreamRecovered(lane, now, &effects) }
@@ -314,7 +314,7 @@ extension Node {
     }
 
     private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: Int, _ now: Now) {
-        outbound.lanes[lane].retryPauses = 0
+        outbound.lanes[lane].resetRetryPauses()
         router.cost.sent(upstream: lane, recipients: recipients, at: now)
         let wasPaced = router.limits.hasPaces
         router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)

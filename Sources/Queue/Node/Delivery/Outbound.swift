@@ -8,8 +8,7 @@ struct Outbound: ~Copyable, Sendable {
     var transactions = Slab<TransactionState>()
     /// The settlements that wait for their message to be read from disk, so that a report can quote it.
     var settling: [Ticket: Settlement] = [:]
-    /// The number of reports signed in this turn.
-    var signatures = 0
+    var reports = ReportComposer()
     var stalls = StallReview()
     /// Whether any upstream reports on the mail that it has accepted.
     var hasFeedback = false
@@ -36,7 +35,7 @@ struct Outbound: ~Copyable, Sendable {
 
     /// Whether a job needs a new connection, and the next idle connection has never been used.
     func hasUnusedIdle(_ lane: Int) -> Bool {
-        guard lanes[lane].freshCount > 0, let last = lanes[lane].idle.last else { return false }
+        guard lanes[lane].freshCount > 0, let last = lanes[lane].pool.idle.last else { return false }
         return connection(last)?.used == 0
     }
 

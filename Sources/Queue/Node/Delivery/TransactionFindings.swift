@@ -33,7 +33,7 @@ struct TransactionFindings {
     }
 
     mutating func add(
-        _ action: Node.DirectAction, for recipient: UInt32, at stage: Stage, _ lane: Int,
+        _ action: DirectAction, for recipient: UInt32, at stage: Stage, _ lane: Int,
         to settlement: inout Settlement
     ) {
         switch action {

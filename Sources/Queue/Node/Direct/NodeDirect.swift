@@ -17,39 +17,10 @@ extension Node {
 
     // MARK: Queueing
 
-    /// Splits a job into one job per recipient domain. The first result is the original job.
-    mutating func splitByDomain(_ key: JobKey) -> [JobKey] {
-        guard queue.jobs[key].recipients.count > 1 else { return [key] }
-        let message = queue.jobs[key].message
-        var groups: [[UInt32]] = []
-        var indices: [String: Int] = [:]
-        for recipient in queue.jobs[key].recipients {
-            let domain = queue[message].recipients[Int(recipient)].address.domainKey
-            if let known = indices[domain] {
-                groups[known].append(recipient)
-            } else {
-                indices[domain] = groups.count
-                groups.append([recipient])
-            }
-        }
-        queue.jobs[key].recipients = groups[0]
-        return [key]
-            + groups.dropFirst().map { recipients in
-                let part = splitOff(recipients, from: key)
-                queue.jobs[part].fairKey.destination =
-                    queue[message].recipients[Int(recipients[0])].address.destinationKey
-                return part
-            }
-    }
-
-    func domain(of key: JobKey) -> String {
-        queue[queue.jobs[key].message].recipients[Int(queue.jobs[key].recipients[0])].address.domainKey
-    }
-
     /// - Parameter hosts: The result of the lookup that the job has waited for.
     mutating func enterSite(_ key: JobKey, _ lane: Int, atHead: Bool, hosts: MailHosts? = nil) {
-        returnToken(of: key, lane)
-        let domain = domain(of: key)
+        outbound.lanes[lane].returnToken(of: &queue.jobs[key], to: &router.limits, at: present.instant)
+        let domain = queue.domain(of: key)
         if queue.jobs[key].direct == nil,
             let hosts = hosts ?? outbound.lanes[lane].sites.lookups.hosts(of: domain, at: present.instant)
         {
@@ -118,7 +89,7 @@ extension Node {
     private func connectionInTheWay(_ lane: Int) -> (id: ConnectionID, deadline: Instant)? {
         let isNeeded =
             outbound.lanes[lane].sites.turns.isAwaited(.firstConnection)
-            || outbound.lanes[lane].open > router.limits.connections(upstream: lane, at: present.instant)
+            || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: present.instant)
         return isNeeded ? outbound.lanes[lane].sites.longestOpening : nil
     }
 
@@ -138,7 +109,7 @@ extension Node {
             jobs: while let key = outbound.lanes[lane].sites.first(at: site, isAtNextHost: isAtNextHost) {
                 guard !outbound.lanes[lane].isPaused else { return outbound.lanes[lane].sites.touch(site) }
                 switch step(key, at: site, lane, allowed: allowed, hasTurn: hasTurn, now, &effects) {
-                case .removed: outbound.lanes[lane].takenBack += 1
+                case .removed: outbound.lanes[lane].countTakenBack()
                 case .started:
                     if hasTurn { outbound.lanes[lane].sites.turns.used(by: site) }
                     hasTurn = false
@@ -191,9 +162,11 @@ extension Node {
             !hasTurn && outbound.lanes[lane].sites.turns.isAwaited($0)
         }
         if case .wait(let need) = decision { return .blocked(need) }
-        let limit = SiteTurns.Need.limit(pacedQueue(key, lane))
+        let limit = SiteTurns.Need.limit(outbound.lanes[lane].pacedQueue(key, &queue, &router))
         if !hasTurn, outbound.lanes[lane].sites.turns.isAwaited(limit) { return .blocked(limit) }
-        if case .wait(let until) = reserve(key, lane, now) { return .blocked(limit, until: until) }
+        if case .wait(let until) = outbound.lanes[lane].reserve(key, &queue, &router, now) {
+            return .blocked(limit, until: until)
+        }
         dequeue()
         start(key, mail, at: site, lane, decision, allowed: allowed, now, &effects)
         return .started
@@ -220,11 +193,11 @@ extension Node {
         switch decision {
         case .wait: preconditionFailure("a waiting job was started")
         case .use(let id):
-            outbound.lanes[lane].idle.removeAll { $0 == id }
+            outbound.lanes[lane].pool.removeIdle(id)
             hand(to: id, reserved: key, now, &effects)
         case .open(let sources, let replaced):
             if let replaced { close(replaced, now, &effects) }
-            while outbound.lanes[lane].open >= allowed, let unused = outbound.lanes[lane].idle.first {
+            while outbound.lanes[lane].pool.open >= allowed, let unused = outbound.lanes[lane].pool.idle.first {
                 close(unused, now, &effects)
             }
             // A working host that refuses a further connection is no reason to use its backup.
@@ -251,29 +224,6 @@ extension Node {
 
     // MARK: Connections and source addresses
 
-    func candidates(for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int) -> [ConnectionChoice.Candidate] {
-        let requiresTLS = queue[queue.jobs[key].message].options.tls == .required
-        let verifiesAll = outbound.lanes[lane].upstream.tls == .verify
-        // A connection can make way only between transactions.
-        let mayPipeline =
-            outbound.lanes[lane].upstream.pipelining
-            && outbound.lanes[lane].sites.first(at: site, isAtNextHost: true) == nil
-            && outbound.lanes[lane].open <= router.limits.connections(upstream: lane, at: present.instant)
-        return outbound.lanes[lane].sites.connections(to: site).compactMap { id in
-            guard let connection = outbound.connection(id), let session = connection.direct else { return nil }
-            let state: ConnectionChoice.Candidate.State =
-                switch connection.present?.isDotSent {
-                case nil: connection.isReady ? .idle : .opening
-                case true? where mayPipeline && connection.mayPipeline: .pipelinable
-                default: .busy
-                }
-            let isSuitable =
-                state != .busy && (connection.used == 0 || !queue.jobs[key].needsFreshConnection)
-                && session.suits(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: present.instant)
-            return ConnectionChoice.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
-        }
-    }
-
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
     func sources(
         for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ candidates: [ConnectionChoice.Candidate],
@@ -282,23 +232,7 @@ extension Node {
         let health = outbound.lanes[lane].sites[health: site]
         if let kept = mail.detour?.keptSource { return (health.hasNextHost(at: now.instant) ? [kept] : [], nil) }
         let (sender, queued) = (queue[queue.jobs[key].message].senderKey, queue.jobs[key].queued)
-        let isDead = candidates.allSatisfy { $0.state == .opening }
-        let isHanging = isDead && candidates.contains { now.instant - $0.session.since >= Sites.patience }
-        var (sound, doubtful, pauses): ([String], [String], [SiteHealth.BackOff]) = ([], [], [])
-        for source in permittedSources(for: key, mail, lane, now) {
-            let failure = health.lastFailure(of: source, at: now.instant)
-            let pause = health.pause(of: source, for: sender, queued: queued, at: now.instant)
-            if let pause = pause ?? (isHanging && failure?.cause == .noSession ? failure : nil) {
-                pauses.append(pause)
-            } else if failure?.castsDoubt(at: now.instant) != true {
-                sound.append(source)
-            } else {
-                doubtful.append(source)
-            }
-        }
-        // A job waits for two addresses at most, since each may take a whole timeout.
-        let isExhausted = isDead && pauses.count { $0.cause != .throttling && $0.last >= queued } >= 2
-        return (isExhausted ? [] : sound + doubtful, pauses.first { !$0.remote.isEmpty } ?? pauses.first)
+        return health.rank(permittedSources(for: key, mail, lane, now), for: sender, queued: queued, candidates, now)
     }
 
     private func permittedSources(for key: JobKey, _ mail: DirectTry, _ lane: Int, _ now: Now) -> [String] {
@@ -306,7 +240,7 @@ extension Node {
         guard all.count > 1 else { return [all.first ?? ""] }
         let unblocked = router.monitor.sources[lane].unblocked(all, at: receiver(of: key, mail), now.instant)
         let sources = (unblocked.isEmpty ? all : unblocked).filter { $0 != mail.detour?.blockedSource }
-        if let greylisted = outbound.lanes[lane].sourceAddress(at: requiredSource(of: key, lane)),
+        if let greylisted = outbound.lanes[lane].sourceAddress(at: queue.requiredSource(of: key, lane)),
             sources.contains(greylisted)
         {
             return [greylisted]
@@ -320,5 +254,10 @@ extension Node {
         let provider = queue.jobs[key].provider
         return provider == .other
             ? .site(String(mail.hosts.site.prefix { $0 != " " })) : .provider(router.providers.name(provider))
+    }
+
+    func candidates(for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int) -> [ConnectionChoice.Candidate] {
+        let share = router.limits.connections(upstream: lane, at: present.instant)
+        return outbound.candidates(for: key, mail, at: site, lane, share: share, queue, at: present.instant)
     }
 }

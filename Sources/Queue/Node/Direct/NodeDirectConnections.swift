@@ -10,18 +10,8 @@ extension Node {
     mutating func siteConnected(_ id: ConnectionID, _ facts: ConnectionFacts, _ now: Now) {
         let lane = outbound.connections[id.key].lane
         outbound.lanes[lane].sites.network.heard(at: now.instant)
-        guard var session = outbound.connections[id.key].direct else { return }
-        session.source = facts.source ?? session.source
-        session.host = outbound.connections[id.key].source.host
-        session.proof = facts.proof
-        session.since = now.instant
-        outbound.connections[id.key].direct = session
-        outbound.connections[id.key].source.localAddress = outbound.lanes[lane].sourceIndex(of: session.source)
-        outbound.connections[id.key].messageLimit = min(
-            outbound.connections[id.key].messageLimit, siteLimits(for: session.domain, lane).messages)
-        outbound.lanes[lane].sites.endOpening(id, to: session.site)
-        outbound.lanes[lane].sites[health: session.site].connected(from: session.source)
-        outbound.lanes[lane].sites.network.connected(to: session.hosts.site, for: session.domain)
+        guard let session = outbound.connections[id.key].direct else { return }
+        outbound.markReady(id, session, facts, messageLimit: siteLimits(for: session.domain, lane).messages, now)
         if let next = outbound.lanes[lane].sites.first(at: session.site, isAtNextHost: session.isAtNextHost),
             !outbound.lanes[lane].isPaced, let key = outbound.lanes[lane].takeReserved(id)
         {
@@ -106,7 +96,7 @@ extension Node {
         // Peers behind the same address may hold all connections, and can take the mail over.
         if isCrowded { noteDenial(by: lane, failure.reply, domain: mail.domain) }
         guard cause != .throttling else { return end(mayFailOver: true) }
-        if job.greylisting != nil { sourceFailed(for: key) }
+        if job.greylisting != nil { queue.sourceFailed(for: key) }
         noteDenial(by: lane, failure.reply, domain: mail.domain)
         if !failure.remote.isEmpty, cause == .block || failure.isSilent || failures > 1 {
             let result: SourceWatch.Result =
@@ -196,7 +186,7 @@ extension Node {
             router.mask(route: queue.jobs[key].route, isNullSender: false) & router.monitor.direct
             & ~(router.monitor.usable | router.monitor.off)
         for lane in outbound.lanes.indices where down.has(upstream: lane) {
-            let domain = domain(of: key)
+            let domain = queue.domain(of: key)
             if outbound.lanes[lane].sites.network.want(domain) { probe(lane, at: domain, now, &effects) }
         }
     }
@@ -204,7 +194,7 @@ extension Node {
     /// Opens a connection that carries no mail, if there is room for it.
     mutating func probe(_ lane: Int, at domain: String, _ now: Now, _ effects: inout [NodeEffect]) {
         let share = max(1, router.limits.connections(upstream: lane, at: now.instant))
-        guard state == .serving, outbound.lanes[lane].open < share else {
+        guard state == .serving, outbound.lanes[lane].pool.open < share else {
             return outbound.lanes[lane].sites.network.abandonProbe(of: domain)
         }
         let sources = outbound.lanes[lane].upstream.sourceAddresses.shuffled(using: &random)

@@ -91,4 +91,27 @@ struct SiteHealth: Sendable {
 
     /// False while the other hosts are known to be dead, as backup MX hosts often are.
     func hasNextHost(at now: Instant) -> Bool { nextHostFailed.map { now - $0 >= Self.memory } ?? true }
+
+    /// The source addresses that a job may use now, best first, and a pause that rules out others.
+    func rank(
+        _ sources: [String], for sender: UInt64, queued: Instant, _ candidates: [ConnectionChoice.Candidate], _ now: Now
+    ) -> (usable: [String], pause: BackOff?) {
+        let isDead = candidates.allSatisfy { $0.state == .opening }
+        let isHanging = isDead && candidates.contains { now.instant - $0.session.since >= Sites.patience }
+        var (sound, doubtful, pauses): ([String], [String], [SiteHealth.BackOff]) = ([], [], [])
+        for source in sources {
+            let failure = lastFailure(of: source, at: now.instant)
+            let pause = pause(of: source, for: sender, queued: queued, at: now.instant)
+            if let pause = pause ?? (isHanging && failure?.cause == .noSession ? failure : nil) {
+                pauses.append(pause)
+            } else if failure?.castsDoubt(at: now.instant) != true {
+                sound.append(source)
+            } else {
+                doubtful.append(source)
+            }
+        }
+        // A job waits for two addresses at most, since each may take a whole timeout.
+        let isExhausted = isDead && pauses.count { $0.cause != .throttling && $0.last >= queued } >= 2
+        return (isExhausted ? [] : sound + doubtful, pauses.first { !$0.remote.isEmpty } ?? pauses.first)
+    }
 }

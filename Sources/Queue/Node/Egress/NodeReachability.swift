@@ -83,11 +83,11 @@ extension Node {
     ) {
         let isDirect = outbound.lanes[lane].isDirect
         guard router.monitor.health[lane].isUsable,
-            outbound.lanes[lane].open == outbound.lanes[lane].idle.count, !isDirect || !request.domain.isEmpty,
+            outbound.lanes[lane].pool.busy == 0, !isDirect || !request.domain.isEmpty,
             egress.beginProbe(of: lane, lastContact: router.monitor.health[lane].lastContact, at: now.instant)
         else { return }
         // The probe replaces an idle connection, so that repeated probes do not accumulate connections.
-        if let idle = outbound.lanes[lane].idle.first { close(idle, now, &effects) }
+        if let idle = outbound.lanes[lane].pool.idle.first { close(idle, now, &effects) }
         if isDirect { probe(lane, at: request.domain, now, &effects) } else { open(lane, now, &effects) }
     }
 }

@@ -76,7 +76,7 @@ extension Node {
             }
             let cause = FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, found)
             if event.kind == .bounced, let cause {
-                outbound.lanes[upstream].recent.add(.failedLate, at: now.instant)
+                outbound.lanes[upstream].countLateFailure(at: now.instant)
                 router.monitor.record(.reportedFailure(event.smtpReply, cause, provider), of: upstream, at: now.instant)
             }
             // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.

@@ -114,7 +114,7 @@ extension Node {
             !outbound.isSettlingLate(key)
         else { return false }
         if case .busy(let job) = state, !withdrawWhole(job, of: key, now) { return false }
-        leaveParked([claim.recipient], of: key, now)
+        waits.leaveParked([claim.recipient], of: key, in: &queue, now)
         let settlement = Settlement(
             message: key, upstream: claim.event.upstream,
             verdicts: [(UInt32(claim.recipient), .delivered(Reply(250, 2, 0, 0, "Confirmed before it was resent")))],

@@ -11,7 +11,7 @@ extension Node {
     /// Whether mail that queues for this upstream waits only for its turn.
     func isWorking(_ lane: Int, at now: Now) -> Bool {
         guard router.monitor.health[lane].isUsable, !router.monitor.health[lane].isRefusing else { return false }
-        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: outbound.lanes[lane].open > 0, at: now)
+        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: outbound.lanes[lane].pool.open > 0, at: now)
         return trouble.map { $0.reply == nil && $0.delaySeconds == nil } ?? true
     }
 

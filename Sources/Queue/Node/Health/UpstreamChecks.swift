@@ -28,11 +28,12 @@ struct UpstreamChecks: Sendable {
     private var senders: [UInt64: UsualSender] = [:]
     private var nextSample = Instant(nanoseconds: 0)
 
-    /// Nil before an upstream's first check is planned. Setting nil discards what is known of it.
+    /// Nil before an upstream's first check is planned.
     subscript(lane: Int) -> UpstreamCheck? {
-        get { checks[lane] }
-        set { checks[lane] = newValue }
+        checks[lane]
     }
+
+    mutating func reset(_ lane: Int) { checks[lane] = nil }
 
     /// Real mail proves what a check would.
     mutating func connected(to lane: Int, at now: Instant) { checks[lane, default: .init(dueAt: now)].pass(at: now) }
@@ -78,5 +79,45 @@ struct UpstreamChecks: Sendable {
     mutating func routesChanged() {
         for key in senders.keys { senders[key]?.upstreams = 0 }
         for lane in checks.keys { checks[lane]?.forgetSenders() }
+    }
+
+    func hasFailedLogin(_ lane: Int) -> Bool { checks[lane]?.finding?.failure.stage == .login }
+
+    /// Returns whether to check the upstream now.
+    ///
+    /// - Parameters:
+    ///   - turn: When this node's first check would be due.
+    ///   - failingPeers: The peers whose checks have failed to log in.
+    mutating func plan(
+        _ lane: Int, every interval: Duration, turn: Instant, isIdle: Bool, failingPeers: [ReplicaID], me: ReplicaID,
+        at now: Instant
+    ) -> Bool {
+        let check = checks[lane] ?? UpstreamCheck(dueAt: turn)
+        let hasNewSenders = sendersToCheck(at: lane, now).contains { check.senders[$0.key] == nil }
+        let isDue = check.next(every: interval, hasNewSenders: hasNewSenders) <= now && isIdle
+        // Two nodes' attempts show that the fault is not one node's own, and find out when the login works again.
+        let isLeftToPeers = failingPeers.count { !hasFailedLogin(lane) || $0 < me } >= 2
+        checks[lane] = isLeftToPeers && (isDue || hasFailedLogin(lane)) ? UpstreamCheck(dueAt: turn) : check
+        return isDue && !isLeftToPeers
+    }
+
+    mutating func record(
+        _ result: Result<CheckedSession, UpstreamFailure>, of lane: Int, senders: [UsualSender],
+        _ classifier: ReplyClassifier, at now: Now
+    ) {
+        var check = checks[lane] ?? UpstreamCheck(dueAt: now.instant)
+        switch result {
+        case .success(let session):
+            check.pass(at: now.instant)
+            check.forgetSenders()
+            for (index, sender) in senders.enumerated() {
+                let reply = session.replies.dropFirst(index).first
+                check.note(sender, rejection: reply?.isPermanent == true ? reply?.shortened.description : nil)
+            }
+        case .failure(let failure):
+            let against = failure.reply.map { classifier.classify($0, at: failure.stage, provider: nil).against }
+            if against == .concurrency { check.postpone(at: now.instant) } else { check.fail(failure, at: now.instant) }
+        }
+        checks[lane] = check
     }
 }

@@ -5,8 +5,26 @@ internal import SMTP
 
 /// The peers that gossip last reported alive, and those whose processes were proved dead.
 struct SeenPeers: Sendable {
-    var alive: Set<ReplicaID> = []
-    var dead: Set<ReplicaID> = []
+    private(set) var alive: Set<ReplicaID> = []
+    private(set) var dead: Set<ReplicaID> = []
+
+    /// Returns false if its death was known.
+    mutating func recordDeath(of peer: ReplicaID) -> Bool {
+        alive.remove(peer)
+        return dead.insert(peer).inserted
+    }
+
+    /// Logs the changes, and returns whether there were any.
+    mutating func update(live: Set<ReplicaID>, _ effects: inout [NodeEffect]) -> Bool {
+        guard live != alive else { return false }
+        for peer in live.subtracting(alive).sorted() {
+            dead.remove(peer)
+            effects.append(.note(.peerUp(peer)))
+        }
+        for peer in alive.subtracting(live).sorted() { effects.append(.note(.peerDown(peer, isProved: false))) }
+        alive = live
+        return true
+    }
 }
 
 /// Connects the queue to the replication core (`ClusterNode`): ownership changes, retirement and peers.
@@ -44,7 +62,7 @@ extension Node {
     /// Flushes the frames appended in this turn, in one message to each replica.
     package mutating func endTurn(at now: Now, into effects: inout [NodeEffect]) {
         guard journals.hasWritten || !journals.unwritten.isEmpty else { return }
-        outbound.signatures = 0
+        outbound.reports.endTurn()
         run(.flush, now, &effects)
         journals.hasWritten = false
     }
@@ -64,7 +82,7 @@ extension Node {
         journals[id]?.end = replica.copy.end
         journals[id]?.applied = 0
         // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
-        journals[id]?.events.barrier = nil
+        journals[id]?.events.resetBarrier()
         journals[id]?.wonAt = now.instant
         journals[id]?.predecessor = predecessor
         if replica.copy.isEmpty {
@@ -158,9 +176,7 @@ extension Node {
     // MARK: Peers
 
     private mutating func died(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        if !peers.dead.contains(peer) { effects.append(.note(.peerDown(peer, isProved: true))) }
-        peers.dead.insert(peer)
-        peers.alive.remove(peer)
+        if peers.recordDeath(of: peer) { effects.append(.note(.peerDown(peer, isProved: true))) }
         // A dead process sends no late outcomes, so stop waiting for them.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
             journals[id]?.predecessor = .gone
@@ -178,14 +194,7 @@ extension Node {
     mutating func watchPeers(_ now: Now, _ effects: inout [NodeEffect]) {
         // A former disk of this node is not a peer.
         let live = Set(cluster.live(at: now.instant).filter { $0.node != configuration.replica.node })
-        guard live != peers.alive else { return }
-        for peer in live.subtracting(peers.alive).sorted() {
-            peers.dead.remove(peer)
-            effects.append(.note(.peerUp(peer)))
-        }
-        for peer in peers.alive.subtracting(live).sorted() { effects.append(.note(.peerDown(peer, isProved: false))) }
-        peers.alive = live
-        countMembers()
+        if peers.update(live: live, &effects) { countMembers() }
     }
 
     /// The nodes that gossip reports alive, including this one.

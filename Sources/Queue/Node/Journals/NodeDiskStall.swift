@@ -25,7 +25,7 @@ extension Node {
         if disks.isWithdrawn, state == .serving {
             state = .stalled
             stopTakingWork(now, &effects)
-            interruptBeforeDot(&effects)
+            outbound.interruptBeforeDot(&effects)
         } else if !disks.isWithdrawn, state == .stalled {
             serveAgain(now, &effects)
         }

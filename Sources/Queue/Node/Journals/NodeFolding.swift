@@ -6,9 +6,6 @@ internal import SMTP
 
 /// Applies ("folds") frames to the index of unfinished messages, at start-up and on each replica as they arrive.
 extension Node {
-    /// The cap on counts of attempts and tries read from a file, so that incrementing them cannot overflow.
-    static let maximumCount: UInt32 = 1 << 31
-
     mutating func fold(_ frame: ScannedFrame, of id: JournalID) {
         let mark = frame.record.message.map { Activity.begin("index", of: $0) }
         defer { mark?.end() }
@@ -23,14 +20,10 @@ extension Node {
             }
         case .attempt(let attempt):
             guard let key = queue.key(of: attempt.message), queue[key].journal == id else { return }
-            queue[key].attempts = max(queue[key].attempts, min(attempt.number, Node.maximumCount))
-            queue[key].isScheduled = false
+            queue[key].fold(attempt)
             let offset = queue[key].offset
             journals.withAnswered(in: id) { $0.record(upTo: offset &+ 1) }
-            for recipient in attempt.recipients.lazy.map(Int.init) where recipient < queue[key].recipients.count {
-                queue[key].recipients[recipient].openAttempt = attempt.number
-                queue[key].recipients[recipient].upstream = attempt.upstream
-            }
+
         case .outcome(let outcome):
             for result in outcome.results where cluster.lateOutcomes.count > 0 {
                 cluster.dropLateOutcome(
@@ -107,38 +100,16 @@ extension Node {
     private mutating func fold(_ outcome: OutcomeRecord, of key: MessageKey) {
         for result in outcome.results where Int(result.recipient) < queue[key].recipients.count {
             let position = Int(result.recipient)
-            queue[key].recipients[position].openAttempt = 0
-            queue[key].recipients[position].redirect = ""
-            queue[key].recipients[position].tries = has(.triesForgotten) ? 0 : min(result.tries, Node.maximumCount)
-            queue[key].recipients[position].upstream = outcome.upstream
+            queue[key].fold(result, from: outcome.upstream)
+            if has(.triesForgotten) { queue[key].recipients[position].tries = 0 }
             switch result.status {
             case .delivered:
                 recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
-                queue[key].finish(position, .delivered)
                 if result.isKept { keep(position, of: key, for: outcome.upstream, since: outcome.time) }
-            case .failed: queue[key].finish(position, .failed)
-            case .expired: queue[key].finish(position, .expired)
+            case .failed, .expired: break
             case .deferred, .notSent, .unanswered:
-                queue[key].recipients[position].lastReply = String(
-                    decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
-                    as: UTF8.self)
-                // Classifying every reply would slow recovery, so only the status code is read.
-                if result.smtpReply.hasRecipientStatus { queue[key].recipients[position].delay = .recipient }
-                if result.status == .deferred || result.greylistedSource != nil,
-                    let lane = outbound.lanes.index(of: outcome.upstream)
-                {
-                    let greylisting = result.greylistedSource.map {
-                        Greylisting(lane: lane, source: outbound.lanes[lane].sourceIndex(of: $0))
-                    }
-                    queue[key].recipients[position].greylisting = greylisting
-                }
-                if result.status == .unanswered { queue[key].isUncertain = true }
-                if result.isHeld {
-                    queue[key].recipients[position].state = .held
-                } else if !queue[key].recipients[position].isFinished {
-                    queue[key].recipients[position].state = .waiting(
-                        until: dueInstant(result.due, decidedAt: outcome.time))
-                }
+                let due = dueInstant(result.due, decidedAt: outcome.time)
+                queue[key].fold(deferral: result, from: outcome.upstream, until: due, outbound.lanes)
             }
         }
         if outcome.notice != nil, outcome.results.contains(where: { $0.status == .deferred || $0.status == .notSent }) {
@@ -159,29 +130,9 @@ extension Node {
         _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = ""
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        // A wall clock jump must not extend the grace period before a cancelled message is removed.
-        let removal = command.removal.map {
-            Now(instant: present.instant + min(max(.zero, $0 - present.wall), $0 - command.time), wall: $0)
-        }
-        if removal != nil { queue.cancelled.append(key) }
-        let named =
-            command.recipients.isEmpty ? Array(queue[key].recipients.indices) : known(command.recipients, of: key)
-        for recipient in named where !queue[key].recipients[recipient].isFinished {
-            switch verb {
-            case .hold:
-                queue[key].hold(recipient, removingAt: removal)
-                // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
-                queue[key].recipients[recipient].openAttempt = 0
-            case .cancel: queue[key].finish(recipient, .cancelled)
-            case .redirect: queue[key].recipients[recipient].redirect = upstream
-            default: queue[key].release(recipient, command.time, present)
-            }
-        }
+        if command.removal != nil { queue.cancelled.append(key) }
+        queue[key].fold(command, verb, upstream: upstream, present)
         forgetIfFinished(key)
-    }
-
-    func known(_ recipients: [UInt32], of key: MessageKey) -> [Int] {
-        recipients.map { Int($0) }.filter { $0 < queue[key].recipients.count }
     }
 
     private mutating func forgetIfFinished(_ key: MessageKey) {
@@ -190,9 +141,11 @@ extension Node {
     }
 
     mutating func forget(_ key: MessageKey) {
-        if queue[key].keptCount > 0 { for position in queue[key].recipients.indices { stopKeeping(position, of: key) } }
+        if queue[key].keptCount > 0 {
+            for position in queue[key].recipients.indices { kept.stopKeeping(position, of: key, in: &queue) }
+        }
         setOnlyKept(false, key)
-        unpark(key, present)
+        waits.unpark(key, in: &queue, present)
         let journal = queue[key].journal
         journals.countFinished(size: queue[key].size, in: journal)
         _ = queue.remove(key)

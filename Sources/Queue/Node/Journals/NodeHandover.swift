@@ -43,7 +43,7 @@ extension Node {
     mutating func stopTakingWork(_ now: Now, _ effects: inout [NodeEffect]) {
         describeSelf()
         run(.mayClaim(false), now, &effects)
-        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].idle }) { close(key, now, &effects) }
+        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) { close(key, now, &effects) }
         for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &effects) }
     }
 
@@ -60,16 +60,8 @@ extension Node {
         guard state == .draining else { return }
         draining.isOverdue = true
         draining.haveSessionsEnded = true
-        interruptBeforeDot(&effects)
+        outbound.interruptBeforeDot(&effects)
         handOver(now, &effects)
-    }
-
-    func interruptBeforeDot(_ effects: inout [NodeEffect]) {
-        outbound.connections.forEach { key, connection in
-            for handed in [connection.present, connection.next].compactMap({ $0 }) where !handed.isDotSent {
-                effects.append(.interrupt(ConnectionID(key), transaction: handed.id))
-            }
-        }
     }
 
     mutating func resume(_ now: Now, _ effects: inout [NodeEffect]) {
@@ -95,13 +87,7 @@ extension Node {
     /// a journal later, that journal is released too.
     mutating func handOver(_ now: Now, _ effects: inout [NodeEffect]) {
         guard state == .draining || state == .drained || state == .stalled else { return }
-        var busy: Set<JournalID> = []
-        outbound.transactions.forEach { key, transaction in
-            if transaction.orphan == nil, !(draining.isOverdue && outbound.isDotSent(transaction, key)) {
-                busy.insert(transaction.journal)
-            }
-        }
-        for settlement in outbound.settling.values { busy.insert(queue[settlement.message].journal) }
+        let busy = outbound.busyJournals(queue, ignoringSentDots: draining.isOverdue)
         for id in journals.all where !draining.isPaused {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =

@@ -71,7 +71,7 @@ extension Node {
             }
             for recipient in salvaged.recipients {
                 let position = Int(recipient.index)
-                message.recipients[position].tries = min(recipient.tries, Node.maximumCount)
+                message.recipients[position].tries = min(recipient.tries, Message.maximumCount)
                 message.recipients[position].redirect = recipient.redirect ?? ""
                 message.recipients[position].openAttempt = recipient.isUncertain ? 1 : 0
                 if recipient.isHeld {

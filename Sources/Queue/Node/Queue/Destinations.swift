@@ -89,7 +89,7 @@ struct Destinations: Sendable {
     }
 
     /// Failed probes that are still to be applied to the messages parked for their destinations.
-    var failedProbes: [FailedProbe] = []
+    private(set) var failedProbes: [FailedProbe] = []
     private(set) var all = Slab<Destination>()
     private(set) var parked = Slab<Parked>()
     private var index: [UInt64: DestinationKey] = [:]
@@ -349,6 +349,40 @@ struct Destinations: Sendable {
     private mutating func forget(_ key: DestinationKey) {
         guard let destination = all.remove(key) else { return }
         index[destination.name] = nil
+    }
+
+    // MARK: Messages and failed probes
+
+    /// Parks a due recipient. All of a message's recipients at one destination share one entry.
+    mutating func park(
+        _ position: Int, of message: inout Message, _ key: MessageKey, at destination: DestinationKey, _ now: Instant
+    ) {
+        let domain = all[destination].name
+        let known = message.parkedEntry(at: domain) { parked.contains($0) && parked[$0].destination == destination }
+        let entry =
+            known
+            ?? park(
+                key, for: message.fairKey(to: 0), accepted: message.accepted, hasSender: message.reversePath != nil,
+                isWarned: message.hasWarned, at: destination, now)
+        message.park(position, at: domain, under: entry)
+    }
+
+    /// Makes the recipients due whose entry `release` has returned, and returns their positions.
+    func wakeReleased(of message: inout Message, at now: Instant) -> [Int] {
+        let due = message.recipients.indices.filter {
+            guard case .parked(let entry) = message.recipients[$0].state else { return false }
+            return !parked.contains(entry)
+        }
+        for position in due { message.recipients[position].state = .waiting(until: now) }
+        return due
+    }
+
+    mutating func add(_ probe: FailedProbe) { failedProbes.append(probe) }
+    mutating func removeFirstFailedProbe() { failedProbes.removeFirst() }
+
+    /// Counts a failed connection to an upstream as a try of the parked messages that have no other upstream.
+    mutating func recordUpstreamFailure(_ reply: Reply, at time: WallTime) {
+        for key in waitedFor { add(FailedProbe(destination: key, reply: reply, begun: time, isOfUpstream: true)) }
     }
 }
 

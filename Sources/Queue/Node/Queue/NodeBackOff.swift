@@ -24,18 +24,7 @@ extension Node {
                 left.append(position)
                 continue
             }
-            // All of a message's recipients at one destination share one entry.
-            let domain = address.destinationKey
-            let entry = queue[key].parkedEntry(at: domain) {
-                waits.destinations.parked.contains($0) && waits.destinations.parked[$0].destination == destination
-            }
-            let parked =
-                entry
-                ?? waits.destinations.park(
-                    key, for: queue[key].fairKey(to: 0), accepted: queue[key].accepted,
-                    hasSender: queue[key].reversePath != nil, isWarned: queue[key].hasWarned, at: destination,
-                    now.instant)
-            queue[key].park(position, at: domain, under: parked)
+            waits.destinations.park(position, of: &queue[key], key, at: destination, now.instant)
             if egress.faulty != 0 { noteParked(key, for: address) }
         }
         due = left
@@ -68,37 +57,6 @@ extension Node {
 
     // MARK: Unparking
 
-    /// Makes all parked and stalled recipients of the message due again.
-    mutating func unpark(_ key: MessageKey, _ now: Now) {
-        endStall(of: key, now)
-        if waits.destinations.parkedCount == 0 { return }
-        leaveParked(queue[key].recipients.indices, of: key, now)
-    }
-
-    /// Makes these recipients due if they are parked or stalled, and removes the entries that no other recipient uses.
-    mutating func leaveParked(_ positions: some Sequence<Int>, of key: MessageKey, _ now: Now) {
-        var unused: Set<ParkedKey> = []
-        for position in positions {
-            if queue[key].recipients.state(position) == .stalled { endStall(of: key, now) }
-            guard case .parked(let entry) = queue[key].recipients.state(position) else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
-            unused.insert(entry)
-        }
-        guard !unused.isEmpty else { return }
-        for position in queue[key].recipients.indices {
-            if case .parked(let entry) = queue[key].recipients.state(position) { unused.remove(entry) }
-        }
-        for entry in unused.sorted(by: { $0.number < $1.number }) { waits.destinations.unpark(entry) }
-    }
-
-    /// Removes a parked entry, makes its recipients due, and returns their positions.
-    private mutating func takeParked(_ entry: ParkedKey, of key: MessageKey, _ now: Now) -> [Int] {
-        let taken = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .parked(entry) }
-        for position in taken { queue[key].recipients[position].state = .waiting(until: now.instant) }
-        waits.destinations.unpark(entry)
-        return taken
-    }
-
     /// Removes a job and frees its place in its destination's window. Every job must end here.
     mutating func removeJob(_ key: JobKey) {
         guard let job = queue.jobs.remove(key), let destination = job.countedBy else { return }
@@ -118,28 +76,18 @@ extension Node {
         let provider = queue.jobs[handed.job].provider
         let message = queue.jobs[handed.job].message
         let deferrals = zip(handed.recipients, results).map { recipient, result in
-            (isDirect ? result.directDeferral : nil)
-                ?? deferral(in: result, provider, message, recipient, isDirect: isDirect)
-        }
-        if waits.destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
-        var heard: [(recipient: Int, isGood: Bool, deferral: Reply?)] = []
-        var positions: [UInt64: Int] = [:]
-        for (recipient, (result, deferral)) in zip(handed.recipients, zip(results, deferrals)) {
-            let isGood = result.isHeardOf
-            guard isGood || deferral != nil && mayBlame else { continue }
-            let name = queue[message].recipients[Int(recipient)].address.destinationKey
-            if let known = positions[name] {
-                if isGood { heard[known].isGood = true }
-                if heard[known].deferral == nil { heard[known].deferral = deferral }
-            } else {
-                positions[name] = heard.count
-                heard.append((Int(recipient), isGood, deferral))
+            DomainResults.deferral(in: result, provider, isDirect: isDirect) {
+                classify($0, at: result.stage, provider, message, recipient)
             }
         }
-        for domain in heard {
-            let address = queue[message].recipients[domain.recipient].address
-            recordDomainResult(
-                address, deferral: domain.isGood ? nil : domain.deferral, isRelayed: !isDirect, handed.job, now)
+        if waits.destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
+        var found = DomainResults()
+        for (recipient, (result, deferral)) in zip(handed.recipients, zip(results, deferrals)) {
+            let address = queue[message].recipients.read(Int(recipient)) { $0.address }
+            found.add(result, for: address, deferral: mayBlame ? deferral : nil)
+        }
+        for (address, deferral) in found.domains {
+            recordDomainResult(address, deferral: deferral, isRelayed: !isDirect, handed.job, now)
         }
     }
 
@@ -157,7 +105,7 @@ extension Node {
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
         if isProbe, let destination = queue.jobs[job].countedBy {
-            waits.destinations.failedProbes.append(
+            waits.destinations.add(
                 FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
         }
     }
@@ -170,16 +118,12 @@ extension Node {
         var turns = Node.parkedPerTurn
         while let probe = waits.destinations.failedProbes.first, turns > 0 {
             turns -= 1
-            if !giveUpOldest(probe, budget: &turns, now, &effects) { waits.destinations.failedProbes.removeFirst() }
+            if !giveUpOldest(probe, budget: &turns, now, &effects) { waits.destinations.removeFirstFailedProbe() }
         }
         while turns > 0, let parked = waits.destinations.release(at: now.instant) {
             let key = parked.message
             turns -= 1 + searchCost(of: key)
-            var due = queue[key].recipients.indices.filter {
-                guard case .parked(let entry) = queue[key].recipients[$0].state else { return false }
-                return !waits.destinations.parked.contains(entry)
-            }
-            for position in due { queue[key].recipients[position].state = .waiting(until: now.instant) }
+            var due = waits.destinations.wakeReleased(of: &queue[key], at: now.instant)
             let isActive = isActive(queue[key].journal)
             // Rules may hold or fail some of the released recipients.
             if isActive { applyRules(to: key, now, &effects) }
@@ -210,14 +154,14 @@ extension Node {
             let key = waits.destinations.parked[entry].message
             budget -= searchCost(of: key)
             guard isActive(queue[key].journal) else {
-                unpark(key, now)
+                waits.unpark(key, in: &queue, now)
                 return true
             }
             if probe.isOfUpstream, hasUsableUpstream(key, entry) { continue }
             let isOver = waits.lifetimes.isOver(
                 queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, clock, now)
             guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }
-            for job in claimJobs(of: takeParked(entry, of: key, now), key, begun: probe.begun, now) {
+            for job in claimJobs(of: waits.takeParked(entry, of: key, in: &queue, now), key, begun: probe.begun, now) {
                 // This job only reports the expiry or warning, so it is not a probe. After a warning the mail is parked again.
                 uncount(job)
                 let verdict = isOver ? Verdict.expired(probe.reply) : .stillWaiting(probe.reply)
@@ -232,36 +176,6 @@ extension Node {
     mutating func uncount(_ job: JobKey) {
         if let destination = queue.jobs[job].countedBy.take() {
             waits.destinations.ended(destination, hadEvidence: true, at: present.instant)
-        }
-    }
-
-    /// Counts a failed connection to an upstream as a try of the parked messages that have no other upstream.
-    mutating func reviewParked(after lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
-        let reason = router.monitor.health[lane].lastFailure ?? "unreachable"
-        let reply = Reply(
-            451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
-        for destination in waits.destinations.waitedFor {
-            waits.destinations.failedProbes.append(
-                FailedProbe(destination: destination, reply: reply, begun: now.wall, isOfUpstream: true))
-        }
-    }
-
-    /// The result's reply if it is a deferral caused by the recipient's domain. At a relay host, throttling counts only for
-    /// domains without a known provider, because providers have rate limits of their own.
-    private func deferral(
-        in result: SMTP.RecipientResult, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32,
-        isDirect: Bool
-    ) -> Reply? {
-        guard case .deferred(let reply) = result.outcome,
-            result.stage == .rcpt || result.stage == .data || result.stage == .finalDot
-        else { return nil }
-        switch classify(reply, at: result.stage, provider, message, recipient).against {
-        case .destination, .domain: return reply
-        case .pace where isDirect: return reply.hasRecipientStatus ? nil : reply
-        case .pace: return provider == .other ? reply : nil
-        case .concurrency: return isDirect ? reply : nil
-        case .nothing: return concernsDestination(reply, at: result.stage) ? reply : nil
-        default: return nil
         }
     }
 
@@ -284,27 +198,6 @@ extension Node {
             return outbound.lanes.indices.contains {
                 ways & (1 << Router.Mask($0)) != 0 && router.monitor.health[$0].isUsable
             }
-        }
-    }
-}
-
-extension SMTP.RecipientResult {
-    /// With direct delivery, the deferral to attribute to the domain when its host fails or drops the session.
-    fileprivate var directDeferral: Reply? {
-        switch outcome {
-        case .notSent(.tooManyRecipients, _), .notSent(.notPermitted, _), .notSent(.undecided, _): nil
-        case .notSent(let reason, let reply): reply ?? Reply(451, 4, 4, 2, reason.description)
-        case .deferred(let reply) where stage == .mail: reply
-        case .delivered, .deferred, .failed, .unanswered: nil
-        }
-    }
-
-    /// Whether the domain responded: it accepted the message, or permanently rejected only this recipient or message.
-    fileprivate var isHeardOf: Bool {
-        switch outcome {
-        case .delivered: true
-        case .failed(let reply): !reply.speaksOfUpstream(at: stage)
-        case .deferred, .notSent, .unanswered: false
         }
     }
 }

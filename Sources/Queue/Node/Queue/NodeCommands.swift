@@ -33,7 +33,7 @@ extension Node {
             effects.append(.commandAnswer(ticket, .quarantined))
             return
         }
-        let targets = targets(of: command, in: key)
+        let targets = queue[key].targets(of: command)
         guard !targets.isEmpty else {
             effects.append(.commandAnswer(ticket, .nothingToDo))
             return
@@ -55,18 +55,6 @@ extension Node {
         }
     }
 
-    /// The selected, unfinished recipients. Cancelled ones can only be restored or removed permanently.
-    private func targets(of command: Command, in key: MessageKey) -> [Int] {
-        let isPermanent = command.verb == .cancel && command.keptFor == nil
-        return queue[key].recipients.indices.filter { position in
-            if queue[key].recipients[position].isFinished || command.recipients?.contains(position) == false {
-                return false
-            }
-            let isCancelled = queue[key].removal(of: position) != nil
-            return isPermanent || isCancelled == (command.verb == .restore)
-        }
-    }
-
     private mutating func retry(
         _ targets: [Int], of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]
     ) -> CommandAnswer {
@@ -83,7 +71,7 @@ extension Node {
     }
 
     private mutating func makeDue(_ targets: [Int], of key: MessageKey, _ now: Now) {
-        leaveParked(targets, of: key, now)
+        waits.leaveParked(targets, of: key, in: &queue, now)
         for position in targets {
             guard case .waiting = queue[key].recipients[position].state else { continue }
             queue[key].recipients[position].state = .waiting(until: now.instant)
@@ -93,16 +81,8 @@ extension Node {
     private mutating func release(
         _ key: MessageKey, _ pending: PendingCommand, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        var released = pending.targets.filter { queue[key].recipients[$0].state == .held }
-        if released.isEmpty || pending.command.verb == .retry, queue[key].isScheduled {
-            let waiting = queue[key].recipients.indices.filter {
-                if case .waiting = queue[key].recipients[$0].state { true } else { false }
-            }
-            released = Set(waiting).intersection(pending.targets).sorted()
-            guard released.isEmpty || released == waiting else {
-                effects.append(.commandAnswer(pending.ticket, .scheduled))
-                return
-            }
+        guard let released = queue[key].releasable(by: pending) else {
+            return effects.append(.commandAnswer(pending.ticket, .scheduled))
         }
         guard !released.isEmpty else {
             effects.append(.commandAnswer(pending.ticket, .nothingToDo))
@@ -128,15 +108,7 @@ extension Node {
 
     /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
     mutating func removeUnrestored(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        for position in queue[key].restorable {
-            guard let removal = queue[key].removal(of: position), removal.at <= now.instant,
-                let later = clock.postponement(of: removal.time, now)
-            else { continue }
-            queue[key].postponeRemoval(of: position, until: later)
-        }
-        let expired = queue[key].restorable.filter { position in
-            storage.disk.isLow || queue[key].removal(of: position).map { $0.at <= now.instant } == true
-        }
+        let expired = queue[key].reviewRemovals(clock, isDiskLow: storage.disk.isLow, now)
         guard !expired.isEmpty else { return }
         let command = Command(.cancel, queue[key].id, by: "queue", reason: "not restored in time")
         append(.cancel, command, to: expired, of: key, nil, now, &effects)
@@ -145,20 +117,11 @@ extension Node {
     /// Withdraws the message's queued jobs and aborts its transactions. Those that have sent the final dot run to their
     /// outcome.
     private mutating func stopJobs(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
-        unpark(key, now)
+        waits.unpark(key, in: &queue, now)
         for recipient in queue[key].recipients.indices {
             guard case .busy(let job) = queue[key].recipients[recipient].state else { continue }
-            if withdraw(job) {
-                for recipient in queue.jobs[job].recipients {
-                    queue[key].recipients[Int(recipient)].tries -= 1
-                    queue[key].recipients[Int(recipient)].state = .waiting(until: now.instant)
-                }
-                removeJob(job)
-                queue[key].jobs -= 1
-            } else if case .running(let id) = queue.jobs[job].place, let connection = outbound.connection(id) {
-                for handed in [connection.present, connection.next].compactMap({ $0 }) where handed.job == job {
-                    if !handed.isDotSent { effects.append(.interrupt(id, transaction: handed.id)) }
-                }
+            if !withdrawWhole(job, of: key, now), case .running(let id) = queue.jobs[job].place {
+                outbound.interrupt(job, on: id, &effects)
             }
         }
     }
@@ -212,35 +175,8 @@ extension Node {
             append(verb, command, to: Array(recipients[..<most]), of: key, nil, now, &effects)
             return append(verb, command, to: Array(recipients[most...]), of: key, asker, now, &effects)
         }
-        var record = CommandRecord(
-            message: queue[key].id, recipients: recipients.map { UInt32($0) }, time: now.wall,
-            by: command.by.truncated(toBytes: Node.commandTextLimit),
-            reason: command.reason.truncated(toBytes: Node.commandTextLimit))
-        let isKept = verb == .cancel && command.keptFor != nil
-        if isKept, let keptFor = command.keptFor {
-            record.removal = now.wall + keptFor
-            record.isPartial = recipients.count < Int(queue[key].unfinished)
-            queue.cancelled.append(key)
-        }
-        for recipient in recipients {
-            switch verb {
-            case .hold: queue[key].hold(recipient, removingAt: nil)
-            case .cancel where isKept:
-                let removal = command.keptFor.map { Now(instant: now.instant + $0, wall: now.wall + $0) }
-                queue[key].hold(recipient, removingAt: removal)
-            case .cancel: queue[key].finish(recipient, .cancelled)
-            case .redirect: queue[key].recipients[recipient].redirect = command.upstream
-            case .release, .restore, .retry, .bounce, .resend: queue[key].release(recipient, record.time, now)
-            }
-        }
-        queue[key].uncommitted += 1
-        let frame: Record
-        switch verb {
-        case .hold: frame = .hold(record)
-        case .cancel: frame = isKept ? .hold(record) : .cancel(record)
-        case .redirect: frame = .redirect(record, upstream: command.upstream)
-        default: frame = .release(record)
-        }
+        let (frame, record) = queue[key].apply(verb, command, to: recipients, now)
+        if record.removal != nil { queue.cancelled.append(key) }
         append(frame, to: queue[key].journal, then: .command(key, verb, record, asker), now, &effects)
     }
 
@@ -326,7 +262,7 @@ extension Node {
             resumeMail(for: lane, now, &effects)
             probe(lane, now, &effects)
         } else {
-            for key in outbound.lanes[lane].idle { close(key, now, &effects) }
+            for key in outbound.lanes[lane].pool.idle { close(key, now, &effects) }
             for key in outbound.lanes[lane].drain() {
                 leaveLane(key, lane)
                 place(key, now, &effects)

@@ -198,7 +198,7 @@ extension Node {
             if !outbound.lanes[lane].isDirect {
                 enqueue(key, lane, now)
             } else {
-                for part in splitByDomain(key) { enqueue(part, lane, now) }
+                for part in queue.splitByDomain(key) { enqueue(part, lane, now) }
             }
             pump(lane, now, &effects)
         case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice, now, &effects)
@@ -218,11 +218,9 @@ extension Node {
     }
 
     private mutating func enqueue(_ key: JobKey, _ lane: Int, _ now: Now) {
-        queue.jobs[key].place = .ready(upstream: lane)
-        outbound.stalls.lastActivity = now.instant
-        outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
+        outbound.stalls.recordActivity(at: now.instant)
+        outbound.lanes[lane].admit(key, &queue.jobs[key])
         enterLane(key, lane)
-        if queue.jobs[key].greylisting != nil { outbound.lanes[lane].lastGreylisted = key }
     }
 
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
@@ -285,12 +283,11 @@ extension Node {
         let isNullSender = queue[message].reversePath == nil
         let ways = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
         // If the route has no upstream, wait for any.
-        if spread == nil { awaitUpstreams(message, ways == 0 ? .max : ways, isAccess: false, now) }
+        if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: ways == 0 ? .max : ways) }
         if egress.faulty != 0 { noteWaiting(message, onRoute: queue.jobs[key].route) }
         let again = max(time, now.instant) + .seconds(1) + (spread ?? .minutes(1)) * random.fraction()
+        queue[message].undoTry(of: recipients, until: again)
         for recipient in recipients {
-            queue[message].recipients[Int(recipient)].tries -= 1
-            queue[message].recipients[Int(recipient)].state = .waiting(until: again)
             queue[message].recipients[Int(recipient)].lastReply = reply.description
             queue[message].recipients[Int(recipient)].delay = delay
         }
@@ -302,7 +299,8 @@ extension Node {
         -> RoutingRequest
     {
         for lane in outbound.lanes.indices { router.ready[lane] = outbound.lanes[lane].countWaiting() }
-        var request = RoutingRequest(route: queue.jobs[key].route, mail: mail(of: key), isNullSender: isNullSender)
+        var request = RoutingRequest(
+            route: queue.jobs[key].route, mail: queue.mail(of: key), isNullSender: isNullSender)
         request.tried = queue.jobs[key].tried
         request.unable = queue.jobs[key].lacking | withoutQuota
         request.stalled = queue.jobs[key].stalledAt

@@ -7,24 +7,78 @@ struct QueueReview: Sendable {
     static let perTurn = 1000
 
     /// Counts the changes of upstreams, routes and rules. Each job has the generation in which it was made.
-    var generation: UInt32 = 0
+    private(set) var generation: UInt32 = 0
     /// The generation in which upstreams or routes last changed. `rulesChanged` holds the same for each recipient domain's rules.
-    var routesChanged: UInt32 = 0
-    var rulesChanged: [String: UInt32] = [:]
+    private(set) var routesChanged: UInt32 = 0
+    private var rulesChanged: [String: UInt32] = [:]
     /// The slots that remain to be checked.
-    var jobs = 0..<0
-    var messages = 0..<0
+    private var jobs = 0..<0
+    private var messages = 0..<0
     /// The job slots that remain to be checked for jobs waiting in a congested lane.
-    var congested = 0..<0
+    private var congested = 0..<0
 
     var isDone: Bool { jobs.isEmpty && messages.isEmpty && congested.isEmpty }
+
+    var isMovingCongested: Bool { !congested.isEmpty }
+
+    mutating func recordClockStep(_ queue: borrowing MessageQueue) { messages = 0..<queue.places }
+    mutating func beginMovingCongested(_ queue: borrowing MessageQueue) { congested = 0..<queue.jobs.places }
+
+    mutating func recordRouteChange(_ queue: borrowing MessageQueue) {
+        generation += 1
+        routesChanged = generation
+        jobs = 0..<queue.jobs.places
+        messages = 0..<queue.places
+    }
+
+    mutating func recordRuleChange(for domains: Set<String>, _ queue: borrowing MessageQueue) {
+        generation += 1
+        for domain in domains { rulesChanged[domain] = generation }
+        jobs = 0..<queue.jobs.places
+    }
+
+    func hasRuleChanged(for domain: String, since generation: UInt32) -> Bool { generation < rulesChanged[domain] ?? 0 }
+
+    /// Called when no job is left that could predate them.
+    mutating func forgetRuleChanges() { rulesChanged = [:] }
+
+    mutating func takeJobSlots() -> Range<Int> { Self.takeSlots(from: &jobs) }
+    mutating func takeCongestedSlots() -> Range<Int> { Self.takeSlots(from: &congested) }
+
+    private static func takeSlots(from remaining: inout Range<Int>) -> Range<Int> {
+        let slots = remaining.prefix(perTurn)
+        remaining.removeFirst(slots.count)
+        return slots
+    }
+
+    /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery
+    /// windows.
+    mutating func reviewMessages(in queue: inout MessageQueue, _ clock: ClockState, _ now: Now) {
+        let places = Self.takeSlots(from: &messages)
+        var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
+        let wasCorrected = clock.wasCorrected
+        queue.forEach(in: places) { key, message in
+            if message.isScheduled, wasCorrected {
+                scheduled.append(key)
+            } else if message.isScheduled, case .until = message.options.hold {
+                scheduled.append(key)
+            }
+            if message.awaitsOpening { awaitingOpening.append(key) }
+        }
+        for key in scheduled {
+            let before = queue[key].nextDue
+            queue[key].scheduleStart(now)
+            // Reschedule only if the message is now due earlier. If it is due later, its old timer fires first and reschedules it.
+            if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
+        }
+        for key in awaitingOpening { queue.endWaitForOpening(of: key, now) }
+    }
 }
 
 extension Node {
     /// Checks the next batch of jobs, and restarts those whose route or rule may have changed.
     mutating func reviewJobs(_ now: Now, _ effects: inout [NodeEffect]) {
-        let places = waits.review.jobs.prefix(QueueReview.perTurn)
-        waits.review.jobs.removeFirst(places.count)
+        let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
             if job.generation < waits.review.routesChanged || hasOtherRule(key) {
@@ -37,14 +91,15 @@ extension Node {
             guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
             beginTry(key, now, &effects)
         }
-        if queue.jobs.count == 0 { waits.review.rulesChanged = [:] }
+        if queue.jobs.count == 0 { waits.review.forgetRuleChanges() }
     }
 
     private func hasOtherRule(_ key: JobKey) -> Bool {
         let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
         return generation != waits.review.generation
             && queue.jobs[key].recipients.contains {
-                generation < waits.review.rulesChanged[queue[message].recipients[Int($0)].address.domainKey] ?? 0
+                waits.review.hasRuleChanged(
+                    for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
                     || senderHold(on: queue[message].recipients[Int($0)], of: message) != nil
             }
     }
@@ -68,29 +123,5 @@ extension Node {
         let stalled = queue.jobs[key].stalledAt
         return journals.isPaused(journal)
             || transfers.isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
-    }
-
-    /// Recomputes the due times that depend on the time of day, after a step of the wall clock or a change of delivery
-    /// windows.
-    mutating func reviewMessages(_ now: Now) {
-        let places = waits.review.messages.prefix(QueueReview.perTurn)
-        waits.review.messages.removeFirst(places.count)
-        var (scheduled, awaitingOpening) = ([MessageKey](), [MessageKey]())
-        let wasCorrected = clock.wasCorrected
-        queue.forEach(in: places) { key, message in
-            if message.isScheduled, wasCorrected {
-                scheduled.append(key)
-            } else if message.isScheduled, case .until = message.options.hold {
-                scheduled.append(key)
-            }
-            if message.awaitsOpening { awaitingOpening.append(key) }
-        }
-        for key in scheduled {
-            let before = queue[key].nextDue
-            queue[key].scheduleStart(now)
-            // Reschedule only if the message is now due earlier. If it is due later, its old timer fires first and reschedules it.
-            if let before, let due = queue[key].nextDue, before - due > .seconds(1) { queue.schedule(key) }
-        }
-        for key in awaitingOpening { queue.endWaitForOpening(of: key, now) }
     }
 }

@@ -27,10 +27,11 @@ struct StalledMessages: Sendable {
 
     mutating func append(_ key: MessageKey) { messages.append(key) }
 
-    mutating func count(_ change: Int, for upstreams: Router.Mask, in journal: JournalID) {
+    private mutating func count(_ change: Int, for upstreams: Router.Mask, in journal: JournalID) {
         var ofJournal = countsByJournal.removeValue(forKey: journal) ?? [:]
         for upstream in counts.indices where upstreams.has(upstream: upstream) {
             counts[upstream] += change
+            assert(counts[upstream] >= 0)
             let count = ofJournal[upstream, default: 0] + change
             ofJournal[upstream] = count == 0 ? nil : count
         }
@@ -57,6 +58,30 @@ struct StalledMessages: Sendable {
         left -= 1
         return key
     }
+
+    /// Stalls a job's recipients until one of these upstreams recovers.
+    mutating func stall(_ key: JobKey, of queue: inout MessageQueue, awaiting upstreams: Router.Mask) {
+        let message = queue.jobs[key].message
+        for recipient in queue.jobs[key].recipients {
+            queue[message].recipients[Int(recipient)].state = .stalled
+        }
+        queue[message].isBacklog = true
+        count(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
+        queue[message].stalledBy |= upstreams
+        if !queue[message].isInStalledMessages { append(message) }
+        queue[message].isInStalledMessages = true
+    }
+
+    /// Makes the message's stalled recipients due again, without counting the try that stalled.
+    mutating func endStall(of key: MessageKey, in queue: inout MessageQueue, _ now: Now) {
+        guard queue[key].stalledBy != 0 else { return }
+        count(-1, for: queue[key].stalledBy, in: queue[key].journal)
+        queue[key].stalledBy = 0
+        for position in queue[key].recipients.indices where queue[key].recipients[position].state == .stalled {
+            queue[key].recipients[position].tries -= 1
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+        }
+    }
 }
 
 extension Node {
@@ -68,26 +93,8 @@ extension Node {
         let message = queue.jobs[key].message
         let isNullSender = queue[message].reversePath == nil
         let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].lacking
-        for recipient in queue.jobs[key].recipients {
-            queue[message].recipients[Int(recipient)].state = .stalled
-        }
-        queue[message].isBacklog = true
-        waits.stalled.count(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
-        queue[message].stalledBy |= upstreams
-        if !queue[message].isInStalledMessages { waits.stalled.append(message) }
-        queue[message].isInStalledMessages = true
+        waits.stalled.stall(key, of: &queue, awaiting: upstreams)
         endJob(key, now, &effects)
-    }
-
-    /// Makes the message's stalled recipients due again, without counting the try that stalled.
-    mutating func endStall(of key: MessageKey, _ now: Now) {
-        guard queue[key].stalledBy != 0 else { return }
-        waits.stalled.count(-1, for: queue[key].stalledBy, in: queue[key].journal)
-        queue[key].stalledBy = 0
-        for position in queue[key].recipients.indices where queue[key].recipients[position].state == .stalled {
-            queue[key].recipients[position].tries -= 1
-            queue[key].recipients[position].state = .waiting(until: now.instant)
-        }
     }
 
     /// Checks a batch of stalled messages. Those whose upstream has recovered are tried; those whose upstream failed
@@ -101,7 +108,7 @@ extension Node {
             queue[key].isInStalledMessages = false
             let upstreams = queue[key].stalledBy
             if upstreams & waits.stalled.returned != 0 {
-                endStall(of: key, now)
+                waits.stalled.endStall(of: key, in: &queue, now)
                 beginTry(key, now, &effects)
             } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
                 giveUpStalled(key, after: upstreams & waits.stalled.failed, now, &effects)
@@ -115,12 +122,9 @@ extension Node {
     private mutating func giveUpStalled(
         _ key: MessageKey, after failed: Router.Mask, _ now: Now, _ effects: inout [NodeEffect]
     ) {
-        let lane = failed.trailingZeroBitCount
-        let reason = router.monitor.health[lane].lastFailure ?? "unreachable"
-        let reply = Reply(
-            451, 4, 4, 1, "No upstream could be reached: \(outbound.lanes[lane].upstream.name): \(reason)")
+        let reply = unreachableReply(failed.trailingZeroBitCount)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
-        endStall(of: key, now)
+        waits.stalled.endStall(of: key, in: &queue, now)
         for job in claimJobs(of: waiting, key, begun: now.wall, now) {
             uncount(job)
             let recipients = queue.jobs[job].recipients

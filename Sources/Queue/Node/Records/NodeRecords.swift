@@ -1,19 +1,6 @@
 package import Cluster
 package import Primitives
 
-/// The time of the next digest of cluster records, and the writes that wait for a majority.
-struct RecordsExchange: Sendable {
-    struct Asker: Sendable {
-        let ticket: Ticket
-        let version: RecordVersion
-        /// After a disaster, a majority of the live nodes confirms the write.
-        let ignoresDeadNodes: Bool
-    }
-
-    var next: Instant
-    var askers: [Asker] = []
-}
-
 /// Replicates, stores and applies cluster records (`queue.md`, 'What is not in a journal').
 extension Node {
     /// The keys of cluster records. They must not change, because other versions read them.
@@ -38,8 +25,7 @@ extension Node {
     ) {
         do throws(RecordsError) {
             let version = try shared.records.set(writes, at: now.wall)
-            shared.exchange.askers.append(
-                RecordsExchange.Asker(ticket: ticket, version: version, ignoresDeadNodes: ignoringDeadNodes))
+            shared.exchange.awaitMajority(for: version, ticket, ignoringDeadNodes: ignoringDeadNodes)
             if let note = Note(suppressionsIn: writes, by: by) { effects.append(.note(note)) }
             recordsChanged(now, &effects)
         } catch {
@@ -57,13 +43,12 @@ extension Node {
 
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
     mutating func exchangeRecords(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard now.instant >= shared.exchange.next else { return }
-        shared.exchange.next = now.instant + cluster.settings.pulseInterval
+        guard shared.exchange.beginRound(every: cluster.settings.pulseInterval, at: now.instant) else { return }
         if clock.isAgreed { shared.records.expire(at: now.wall) }
         applyQuarantine(now, &effects)
         readRules(now, &effects)
         reviewOutages(now, &effects)
-        countSuppressions(now)
+        shared.suppressions.recount(shared.records, now)
         storeRecords(&effects)
         sendRecordDigests(&effects)
         followVersion(now, &effects)
@@ -116,21 +101,15 @@ extension Node {
     }
 
     private mutating func answerRecordAskers(_ effects: inout [NodeEffect]) {
-        guard !shared.exchange.askers.isEmpty else { return }
-        let known = cluster.acquainted
-        shared.exchange.askers.removeAll { asker in
-            let voters = asker.ignoresDeadNodes ? known.intersection(peers.alive) : known
-            guard shared.records.isHeld(asker.version, byMajorityOf: voters) else { return false }
-            effects.append(.recorded(asker.ticket, refused: nil))
-            return true
-        }
+        guard shared.exchange.hasWaitingWrites else { return }
+        shared.exchange.confirmWrites(shared.records, known: cluster.acquainted, alive: peers.alive, &effects)
     }
 
     // MARK: Applying records
 
     mutating func recordsChanged(_ now: Now, _ effects: inout [NodeEffect]) {
         storeRecords(&effects)
-        countSuppressions(now)
+        shared.suppressions.recount(shared.records, now)
         applyRecords(now, &effects)
     }
 
@@ -156,24 +135,9 @@ extension Node {
             record: shared.records.value(RecordKey.drain(configuration.replica.node), at: now.wall), now, &effects)
     }
 
-    var recordsProblems: [Problem] {
-        ClusterRecords.Budget.allCases.compactMap { budget in
-            let fullness = shared.records.fullness(of: budget)
-            guard fullness > 0.9 else { return nil }
-            let effect =
-                budget == .control
-                ? "no rule, key or ban can be added"
-                : "no suppression can be added, and hard bounces no longer suppress addresses"
-            return Problem(
-                .recordsFull, severity: .warning, subject: budget.name,
-                summary: "the cluster's \(budget.name) are \(Int(fullness * 100)) % full (the limit is "
-                    + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
-                effect: fullness >= 1 ? effect : "once they are full, \(effect)",
-                baton: "deletes expired bans, counters and suppressions after 7 days",
-                you: budget == .control
-                    ? "find what creates so many, and reuse the names of removed rules and credentials: baton audit"
-                    : "once all nodes are upgraded, lift the limit: \(VersionGate.finalizeCommand)")
-        }
+    /// The record with this key, including its writer and time; nil if it is missing, removed or expired.
+    package func recorded(_ key: String, at now: Now) -> ClusterRecord? {
+        shared.records.visibleRecord(key, at: now.wall)
     }
 
     /// The parts between `prefix` and `suffix` of the matching keys, such as the NAME in `upstream/NAME/off`.
@@ -181,11 +145,5 @@ extension Node {
         shared.records.records(prefix: prefix, at: now.wall).compactMap { record in
             record.key.removing(prefix: prefix)?.removing(suffix: suffix)
         }
-    }
-
-    /// The record with this key, including its writer and time; nil if it is missing, removed or expired.
-    package func recorded(_ key: String, at now: Now) -> ClusterRecord? {
-        guard shared.records.value(key, at: now.wall) != nil else { return nil }
-        return shared.records.record(key)
     }
 }

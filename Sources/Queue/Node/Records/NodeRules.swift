@@ -12,8 +12,7 @@ extension Node {
         let before = shared.rules
         shared.rules = MailRules(
             shared.records.records(prefix: MailRule.prefix, at: now.wall).compactMap { MailRule($0) }, changes: changes)
-        for key in Set(before.all.keys).union(shared.rules.all.keys).sorted()
-        where before.all[key] != shared.rules.all[key] {
+        for key in shared.rules.changedKeys(since: before) {
             // Every node sees the change, but only the one that wrote it logs it.
             guard shared.records.record(key)?.version.node == configuration.replica else { continue }
             if let rule = shared.rules.all[key] {
@@ -29,16 +28,10 @@ extension Node {
     /// Routes queued and stalled mail again if its destination's or sender's rule has changed. For deferred mail the rule is
     /// applied at the next try, and running transactions continue.
     private mutating func applyNewRules(since before: MailRules, _ now: Now, _ effects: inout [NodeEffect]) {
-        var domains: Set<String> = []
-        for key in Set(before.all.keys).union(shared.rules.all.keys) where before.all[key] != shared.rules.all[key] {
-            guard case .toDomain(let domain)? = (shared.rules.all[key] ?? before.all[key])?.subject else { continue }
-            domains.insert(domain)
-        }
+        let domains = shared.rules.changedDomains(since: before)
         let holdsSender = !shared.rules.senders.scopes.isSubset(of: before.senders.scopes)
         guard !domains.isEmpty || holdsSender, state == .serving else { return }
-        waits.review.generation += 1
-        for domain in domains { waits.review.rulesChanged[domain] = waits.review.generation }
-        waits.review.jobs = 0..<queue.jobs.places
+        waits.review.recordRuleChange(for: domains, queue)
         waits.stalled.look(returned: .max)
         // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
@@ -107,28 +100,10 @@ extension Node {
         guard configuration.recipients.permits(recipient.address) else {
             return "the recipient is not in recipients.allow"
         }
-        return hold(on: recipient, of: key, now).map { rule in
+        guard !shared.rules.isEmpty else { return nil }
+        return shared.rules.hold(on: recipient, of: queue[key], router.providers, now).map { rule in
             "mail \(rule.subject.words) is suspended by \(rule.by)\(rule.reason.isEmpty ? "" : ": \(rule.reason)")"
         }
-    }
-
-    /// The rule that holds this recipient, if any. A rule does not apply to a recipient that an operator released after the rule
-    /// was created.
-    private func hold(on recipient: Recipient, of key: MessageKey, _ now: Now) -> MailRule? {
-        guard !shared.rules.isEmpty else { return nil }
-        if let rule = senderHold(on: recipient, of: key) { return rule }
-        func holds(_ rule: MailRule?) -> Bool { rule.map { $0.action == .hold && $0.at > recipient.released } ?? false }
-        if let rule = shared.rules.suspension(to: recipient.address, at: now.wall), holds(rule) { return rule }
-        let domain = recipient.address.domainKey
-        let provider = router.providers.known(domain)
-        let place = provider == .other ? domain : router.providers.name(provider)
-        let sender = shared.rules.suspension(
-            user: queue[key].userName, client: queue[key].clientName, at: place, at: now.wall)
-        if let sender, holds(sender) { return sender }
-        guard recipient.tries == 0 || queue[key].wasResent else { return nil }
-        let rule = shared.rules.suspension(
-            user: queue[key].userName, sender: queue[key].reversePath, at: now.wall)
-        return holds(rule) ? rule : nil
     }
 
     /// The route to the upstream that a command or rule has redirected this recipient to. Nil if there is none, or if

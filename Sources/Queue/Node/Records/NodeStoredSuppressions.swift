@@ -33,37 +33,21 @@ package enum SuppressionRequest: Sendable {
     case change(SuppressionChange)
 }
 
-/// What a node knows about the suppressions in the store without reading the disk.
-struct SuppressionIndex: Sendable {
-    enum State { case unused, loading, loaded }
-
-    var state = State.unused
-    var isBehind = false
-    var filter = KeyFilter()
-    var unsubscribedAt = Instant(nanoseconds: .min)
-    /// Tries that wait for a lookup.
-    var tries: [Ticket: (message: MessageKey, forced: [Int])] = [:]
-
-    var mayHaveEntries: Bool { state == .loading || isBehind || !filter.isEmpty }
-
-    func mayContain(_ key: String) -> Bool { state == .loading || isBehind || filter.mayContain(KeyFilter.Hash(key)) }
-}
-
 /// From cluster version 2 on, the suppression list is in the store (`store.md`). Before a suppression check, the caller looks the
 /// address up in the store, unless the Bloom filter rules the address out, and passes the result to the node.
 extension Node {
     mutating func handle(_ event: SuppressionEvent, _ now: Now, _ effects: inout [NodeEffect]) {
         switch event {
-        case .storeOpened: shared.suppressions.index.state = .loading
-        case .keys(let hashes): for hash in hashes { shared.suppressions.index.filter.insert(hash) }
-        case .keysLoaded: shared.suppressions.index.state = .loaded
-        case .behind(let isBehind): shared.suppressions.index.isBehind = isBehind
-        case .unsubscribed: shared.suppressions.index.unsubscribedAt = now.instant
+        case .storeOpened: shared.suppressions.index.beginLoading()
+        case .keys(let hashes): for hash in hashes { shared.suppressions.index.insert(hash) }
+        case .keysLoaded: shared.suppressions.index.endLoading()
+        case .behind(let isBehind): shared.suppressions.index.setBehind(isBehind)
+        case .unsubscribed: shared.suppressions.index.recordUnsubscription(at: now.instant)
         case .moved(let records):
             shared.records.drop(records)
             recordsChanged(now, &effects)
         case .found(let ticket, let stored):
-            guard let (key, forced) = shared.suppressions.index.tries.removeValue(forKey: ticket), queue.contains(key)
+            guard let (key, forced) = shared.suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }
             guard state == .serving else { return queue.schedule(key) }
             beginTry(key, forcing: forced, stored: stored, now, &effects)
@@ -75,7 +59,8 @@ extension Node {
 
     /// The keys to look up for `blockedRecipientReply`; nearly always none.
     package mutating func keysToCheck(atRCPT address: Address) -> [String] {
-        shared.suppressions.index.mayHaveEntries && checksAtSubmission ? storedKeys(of: address) : []
+        shared.suppressions.index.mayHaveEntries && checksAtSubmission
+            ? shared.suppressions.index.storedKeys(of: address) : []
     }
 
     package mutating func keysToCheck(atAcceptanceOf submission: Submission) -> [String] {
@@ -99,21 +84,11 @@ extension Node {
         guard checksList || queue[key].list != nil, shared.suppressions.index.mayHaveEntries else {
             return false
         }
-        var keys: [String] = []
-        // Look up all unfinished recipients, because more may be due by the time the result arrives.
-        for position in queue[key].recipients.indices where !queue[key].recipients[position].isFinished {
-            let address = queue[key].recipients[position].address
-            keys += (checksList ? storedKeys(of: address) : []) + unsubscriptionKeys(of: position, key)
-        }
+        let keys = shared.suppressions.index.keys(forTryOf: queue[key], checksList: checksList)
         guard !keys.isEmpty else { return false }
         let ticket = ticket()
-        shared.suppressions.index.tries[ticket] = (key, forced)
+        shared.suppressions.index.suspendTry(of: key, forced: forced, until: ticket)
         effects.append(.suppressions(.find(ticket, keys: keys)))
         return true
-    }
-
-    private mutating func storedKeys(of address: Address) -> [String] {
-        (Suppression.keys(address.description) + Suppression.keys("@" + address.domainKey))
-            .filter { shared.suppressions.index.mayContain($0) }
     }
 }

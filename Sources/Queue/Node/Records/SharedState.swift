@@ -10,16 +10,16 @@ struct SharedState: Sendable {
     var routing: RoutingShare
     var rules = MailRules()
     var quarantine = QuarantineState()
-    var suppressions: SuppressionNotes
+    var suppressions: SuppressionList
     var outages = ProviderOutages()
     var senders: SenderWatch
 
     init(_ configuration: NodeConfiguration, at now: Instant) {
         records = ClusterRecords(me: configuration.replica)
-        exchange = RecordsExchange(next: now)
+        exchange = RecordsExchange(at: now)
         versions = configuration.versions
         routing = RoutingShare(at: now)
         senders = SenderWatch(at: now)
-        suppressions = SuppressionNotes(countedAt: now)
+        suppressions = SuppressionList(countedAt: now)
     }
 }

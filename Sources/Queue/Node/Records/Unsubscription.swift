@@ -44,36 +44,18 @@ extension StoredSuppressions {
 }
 
 extension Node {
-    /// The keys to look up before list mail goes to this recipient; nearly always none.
-    mutating func unsubscriptionKeys(of position: Int, _ key: MessageKey, includingErased: Bool = true) -> [String] {
-        guard let list = queue[key].list, shared.suppressions.index.mayHaveEntries else { return [] }
-        // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
-        let original = queue[key].options.recipient(position).originalAddress
-        let addresses = [queue[key].recipients[position].address, original].compactMap { $0?.description }
-        return unsubscriptionKeys(
-            of: addresses, list: list, user: queue[key].userName, includingErased: includingErased)
-    }
-
     package mutating func unsubscriptionKeys(
         of addresses: [String], list: String, user: String, includingErased: Bool = true
     ) -> [String] {
-        [list, MailingList.all]
-            .flatMap { list in
-                addresses.flatMap { address in
-                    let entry = Unsubscription(user: user, list: list, address: address)
-                    return entry.formerEntry(spelled: address).map { [entry, $0] } ?? [entry]
-                }
-            }
-            .filter {
-                shared.suppressions.index.mayContain(Unsubscription.prefix + $0.key)
-                    || includingErased && shared.suppressions.index.mayContain(Unsubscription.prefix + $0.listKey)
-            }
-            .map { Unsubscription.prefix + $0.key }
+        shared.suppressions.index.unsubscriptionKeys(
+            of: addresses, list: list, user: user, includingErased: includingErased)
     }
 
     mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ now: Now) -> Bool {
         !stored.isEmpty
-            && unsubscriptionKeys(of: position, key).contains { stored.records[$0]?.isVisible(at: now.wall) == true }
+            && shared.suppressions.index.unsubscriptionKeys(of: position, queue[key]).contains {
+                stored.records[$0]?.isVisible(at: now.wall) == true
+            }
     }
 
     /// Whether a recipient may have unsubscribed while the job waited for a connection.
@@ -83,7 +65,7 @@ extension Node {
             return false
         }
         return queue.jobs[job].recipients.contains {
-            !unsubscriptionKeys(of: Int($0), message, includingErased: false).isEmpty
+            !shared.suppressions.index.unsubscriptionKeys(of: Int($0), queue[message], includingErased: false).isEmpty
         }
     }
 }

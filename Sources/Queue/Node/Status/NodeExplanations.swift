@@ -98,7 +98,7 @@ extension Node {
             waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
             resetConfirmations(of: index, now, &effects)
-            checks[index] = nil
+            checks.reset(index)
             router.monitor.probeNow(index, at: now.instant)
             probe(index, now, &effects)
         }

@@ -23,7 +23,8 @@ extension Node {
                     you: "set upstreams in /etc/baton/baton.json5 (baton config example), then: baton reload"
                 ))
         }
-        problems += reputationProblems(at: now) + outageProblems(at: now) + senderProblems(at: now)
+        problems +=
+            reputationProblems(at: now) + shared.outages.problems(shared.records, at: now) + senderProblems(at: now)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
         problems += [diskProblem, droppedReports.problem(at: now.instant)].compactMap { $0 }
         if let problem = storage.disk.problem { problems.append(problem) }
@@ -36,7 +37,7 @@ extension Node {
                     you: "find out why they are queued: baton queue summary --by upstream"))
         }
         problems += storage.damage.problems(at: present.instant)
-        problems += quarantine.problems + recordsProblems
+        problems += quarantine.problems + shared.records.problems
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(
                 Problem(

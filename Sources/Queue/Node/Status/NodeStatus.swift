@@ -208,7 +208,7 @@ extension Node {
 
     /// The lanes of the configured upstreams, and of removed ones that still have open connections.
     private var presentLanes: [Int] {
-        outbound.lanes.indices.filter { !router.monitor.health[$0].isRemoved || outbound.lanes[$0].open > 0 }
+        outbound.lanes.indices.filter { !router.monitor.health[$0].isRemoved || outbound.lanes[$0].pool.open > 0 }
     }
 
     func report(onUpstream lane: Int, at now: Now) -> UpstreamReport {

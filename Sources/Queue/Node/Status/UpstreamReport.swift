@@ -116,7 +116,7 @@ struct UpstreamReport {
 extension UpstreamReport.Load {
     init(_ lane: borrowing Lane) {
         self.init(
-            connections: lane.open, ready: lane.readyCount, waiting: lane.countWaiting(), isPaced: lane.isPaced,
+            connections: lane.pool.open, ready: lane.readyCount, waiting: lane.countWaiting(), isPaced: lane.isPaced,
             isDownForConcurrency: lane.isDownForConcurrency, lackedQuota: lane.lackedQuota, recent: lane.recent,
             totals: lane.totals)
     }

@@ -1,0 +1,39 @@
+/// Counts one upstream's connections, and knows which of them can take a transaction.
+struct ConnectionPool: Sendable {
+    /// The connections without a transaction, most recently used last.
+    private(set) var idle: [ConnectionID] = []
+    /// The connections that have sent a final dot, so that the next transaction can be pipelined behind it.
+    private var pipelinable: [ConnectionID] = []
+    /// All connections, including those that are `connecting`.
+    private(set) var open = 0
+    private(set) var connecting = 0
+
+    var busy: Int { open - idle.count }
+
+    mutating func beginConnecting() {
+        open += 1
+        connecting += 1
+    }
+
+    mutating func endConnecting() {
+        assert(connecting > 0)
+        connecting -= 1
+    }
+
+    mutating func remove(_ id: ConnectionID, wasReady: Bool) {
+        open -= 1
+        if !wasReady { endConnecting() }
+        assert(connecting <= open)
+        removeIdle(id)
+        removePipelinable(id)
+    }
+
+    mutating func addIdle(_ id: ConnectionID) { idle.append(id) }
+    mutating func removeIdle(_ id: ConnectionID) { idle.removeAll { $0 == id } }
+    /// Takes the most recently used one, so that surplus connections time out.
+    mutating func takeIdle() -> ConnectionID? { idle.popLast() }
+
+    mutating func addPipelinable(_ id: ConnectionID) { pipelinable.append(id) }
+    mutating func removePipelinable(_ id: ConnectionID) { pipelinable.removeAll { $0 == id } }
+    mutating func takePipelinable() -> ConnectionID? { pipelinable.popLast() }
+}

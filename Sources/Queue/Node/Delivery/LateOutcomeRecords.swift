@@ -1,0 +1,92 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// A transaction that was in flight when this node lost its journal (`protocol.md`, 'Delivering').
+struct Orphan: Sendable {
+    let journal: JournalID
+    let epoch: UInt64
+    let message: MessageID
+    let attempt: UInt32
+    let recipients: [UInt32]
+
+    /// The transaction's final results.
+    func outcome(
+        of results: [SMTP.RecipientResult], at upstream: String, _ source: LaneConnection.Source,
+        _ classifier: ReplyClassifier, softBounce: Bool, _ now: Now
+    ) -> OutcomeRecord {
+        var record = OutcomeRecord(
+            message: message, attempt: attempt, time: now.wall,
+            upstream: upstream, remote: source.remote, results: [])
+        for (recipient, result) in zip(recipients, results) {
+            switch result.outcome {
+            case .delivered(let reply):
+                record.results.append(.final(.delivered, recipient, reply, isReportedOn: source.isReportedOn))
+            case .failed(let reply) where !isAboutAccess(reply, at: result.stage, classifier) && !softBounce:
+                record.results.append(.final(.failed, recipient, reply))
+            default: break
+            }
+        }
+        return record
+    }
+
+    /// Whether a reply denies this node access, as by demanding a login. That does not reject the message, which is
+    /// retried.
+    private func isAboutAccess(_ reply: Reply, at stage: Stage, _ classifier: ReplyClassifier) -> Bool {
+        reply.speaksOfUpstream(at: stage) || reply.deniesClientHost
+            || classifier.classify(reply, at: stage, provider: nil).against.deniesAccess
+    }
+}
+
+extension Settlement {
+    /// The final results that an upstream has given.
+    func lateOutcome(of id: MessageID, _ now: Now) -> OutcomeRecord {
+        var record = OutcomeRecord(
+            message: id, attempt: attempt, time: now.wall,
+            upstream: upstream,
+            remote: remote, results: [])
+        for (recipient, verdict) in verdicts {
+            switch verdict {
+            case .delivered(let reply):
+                record.results.append(
+                    .final(.delivered, recipient, reply, isReportedOn: isReportedOn))
+            case .failed(let reply): record.results.append(.final(.failed, recipient, reply))
+            default: break
+            }
+        }
+        return record
+    }
+}
+
+extension LateOutcome {
+    /// Nil if the outcome is malformed or not final.
+    func decoded() -> (OutcomeRecord, Verdict)? {
+        // A valid outcome has one reply, an upstream name and a host name. Limit its size, because these are copied into a frame.
+        guard outcome.count <= 4 * Settlement.replyLimit,
+            case .outcome(let record)? = try? Frame.decodeRecord(
+                kind: FrameKind.outcome.rawValue, body: outcome, at: 0, content: .located),
+            let result = record.results.first, result.recipient == recipient
+        else { return nil }
+        let reply = Reply(
+            Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
+        switch result.status {
+        case .delivered: return (record, .delivered(reply))
+        case .failed: return (record, .failed(reply))
+        default: return nil
+        }
+    }
+}
+
+extension Journal.RecipientResult {
+    fileprivate static func final(
+        _ status: Journal.RecipientResult.Status, _ recipient: UInt32, _ reply: Reply, isReportedOn: Bool = false
+    ) -> Journal.RecipientResult {
+        var result = Journal.RecipientResult(
+            recipient: recipient, status: status, code: UInt16(clamping: reply.code),
+            enhanced: reply.enhanced?.description ?? "", reply: Array(reply.text.prefix(Settlement.replyLimit)))
+        result.isReportedOn = isReportedOn
+        return result
+    }
+}

@@ -1,0 +1,228 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// The life of a connection. These functions keep the connection, its lane's pool and its site consistent.
+extension Outbound {
+    /// Records what a new session offers.
+    mutating func markReady(
+        _ id: ConnectionID, _ capabilities: Capabilities, remote: String, _ facts: ConnectionFacts, _ now: Now
+    ) {
+        let lane = connections[id.key].lane
+        var sizeLimit = capabilities.sizeLimit
+        if let own = lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
+        let messageLimit = min(
+            lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
+        if !connections[id.key].source.isDirect { lanes[lane].record(recipientLimit: capabilities.recipientLimit) }
+        let localAddress = lanes[lane].sourceIndex(of: facts.source)
+        update(id) {
+            $0.source.localAddress = localAddress
+            $0.isReady = true
+            $0.source.remote = remote
+            $0.source.isReportedOn = capabilities.dsn
+            $0.capabilities = capabilities
+            $0.sizeLimit = sizeLimit
+            $0.messageLimit = messageLimit
+            $0.isVerified = facts.isVerified
+            $0.idleSince = now.instant
+        }
+        lanes[lane].pool.endConnecting()
+    }
+
+    /// Records a direct connection's host and source address.
+    mutating func markReady(
+        _ id: ConnectionID, _ session: DirectSession, _ facts: ConnectionFacts, messageLimit: Int, _ now: Now
+    ) {
+        let lane = connections[id.key].lane
+        var session = session
+        session.source = facts.source ?? session.source
+        session.host = connections[id.key].source.host
+        session.proof = facts.proof
+        session.since = now.instant
+        connections[id.key].direct = session
+        connections[id.key].source.localAddress = lanes[lane].sourceIndex(of: session.source)
+        connections[id.key].messageLimit = min(
+            connections[id.key].messageLimit, messageLimit)
+        lanes[lane].sites.endOpening(id, to: session.site)
+        lanes[lane].sites[health: session.site].connected(from: session.source)
+        lanes[lane].sites.network.connected(to: session.hosts.site, for: session.domain)
+    }
+
+    /// Offers a connection that got no job to the next one.
+    mutating func putBack(_ id: ConnectionID) {
+        let lane = connections[id.key].lane
+        if let site = connections[id.key].direct?.site { lanes[lane].sites.touch(site) }
+        if connections[id.key].present == nil {
+            lanes[lane].pool.addIdle(id)
+        } else if connections[id.key].present?.isDotSent == true {
+            lanes[lane].pool.addPipelinable(id)
+        }
+    }
+
+    /// Returns the connection's lane if another transaction can now be pipelined.
+    mutating func recordDot(on id: ConnectionID, _ now: Now) -> Int? {
+        guard connections.contains(id.key), connections[id.key].present?.isDotSent == false else { return nil }
+        let lane = connections[id.key].lane
+        connections[id.key].present?.isDotSent = true
+        connections[id.key].next?.begin(at: now.instant)
+        guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return nil }
+        if let site = connections[id.key].direct?.site {
+            lanes[lane].sites.touch(site)
+        } else {
+            lanes[lane].pool.addPipelinable(id)
+        }
+        return lane
+    }
+
+    /// Gives a busy connection no further transaction.
+    mutating func stopReusing(_ id: ConnectionID) {
+        connections[id.key].messageLimit = 0
+        lanes[connections[id.key].lane].pool.removePipelinable(id)
+    }
+
+    /// The connection that has been idle longest, and when to close it.
+    func nextIdleTimeout(_ lane: Int) -> (id: ConnectionID, at: Instant)? {
+        guard let id = lanes[lane].pool.idle.first, connections.contains(id.key) else { return nil }
+        return (id, connections[id.key].idleSince + lanes[lane].upstream.idleTimeout)
+    }
+
+    /// The recipients of a job that fit one transaction on this connection, and the most that may. Nil if all fit.
+    func firstTransaction(of key: JobKey, _ queue: borrowing MessageQueue, on id: ConnectionID) -> (
+        recipients: [UInt32], limit: Int
+    )? {
+        let lane = connections[id.key].lane
+        let domainLimit = connections[id.key].capabilities.domainLimit
+        var limit = lanes[lane].maximumRecipients
+        if let site = connections[id.key].direct?.site {
+            let announced = connections[id.key].capabilities.recipientLimit ?? .max
+            limit = max(1, min(limit, announced, lanes[lane].sites[health: site].refusedCount / 2))
+        }
+        let all = queue.jobs[key].recipients
+        guard all.count > limit || domainLimit != nil else { return nil }
+        var first = Array(all.prefix(limit))
+        if let domainLimit {
+            let message = queue.jobs[key].message
+            var domains: Set<String> = []
+            first = first.filter { recipient in
+                let domain = queue[message].recipients[Int(recipient)].address.domainKey
+                if domains.count < domainLimit { domains.insert(domain) }
+                return domains.contains(domain)
+            }
+            guard first.count < all.count else { return nil }
+        }
+        return (first, limit)
+    }
+
+    // MARK: Interrupting
+
+    func interruptBeforeDot(_ effects: inout [NodeEffect]) {
+        connections.forEach { key, connection in
+            for handed in connection.assignments where !handed.isDotSent {
+                effects.append(.interrupt(ConnectionID(key), transaction: handed.id))
+            }
+        }
+    }
+
+    /// Aborts a job's transaction, unless its final dot is sent.
+    func interrupt(_ job: JobKey, on id: ConnectionID, _ effects: inout [NodeEffect]) {
+        for handed in connection(id)?.assignments ?? [] where handed.job == job && !handed.isDotSent {
+            effects.append(.interrupt(id, transaction: handed.id))
+        }
+    }
+
+    /// Marks a job's transaction as belonging to a journal that this node has lost.
+    mutating func orphan(
+        _ job: JobKey, of message: MessageID, in journal: JournalID, epoch: UInt64, on id: ConnectionID
+    ) {
+        for handed in connection(id)?.assignments ?? [] where handed.job == job {
+            transactions[SlabKey(number: handed.id)].orphan = Orphan(
+                journal: journal, epoch: epoch, message: message, attempt: handed.attempt,
+                recipients: handed.recipients)
+        }
+    }
+
+    /// The journals with a transaction or an unwritten outcome.
+    func busyJournals(_ queue: borrowing MessageQueue, ignoringSentDots: Bool) -> Set<JournalID> {
+        var busy: Set<JournalID> = []
+        transactions.forEach { key, transaction in
+            if transaction.orphan == nil, !(ignoringSentDots && isDotSent(transaction, key)) {
+                busy.insert(transaction.journal)
+            }
+        }
+        for settlement in settling.values { busy.insert(queue[settlement.message].journal) }
+        return busy
+    }
+
+    // MARK: Stalls
+
+    /// Time added to the stall limit. `timePerByte` applies after the final dot, when content may still be in a socket buffer.
+    private static let timePerRecipient = Duration.milliseconds(20)
+    private static let timePerByte = Duration.microseconds(10)
+
+    /// When the connection's current transaction began to wait for the upstream. Nil while it waits for this node's commit.
+    func waitingSince(_ handed: LaneConnection.Handed, lastProgress: Instant) -> Instant? {
+        transactions[SlabKey(number: handed.id)].committed.map { max($0, handed.began, lastProgress) }
+    }
+
+    /// How long a connection has been waiting for its relay host; nil unless that exceeds `stallLimit`.
+    func stalledTime(of connection: LaneConnection, stallLimit: Duration, _ queue: borrowing MessageQueue, _ now: Now)
+        -> Duration?
+    {
+        guard !connection.source.isDirect else { return nil }
+        var limit = stallLimit
+        var since = connection.isReady ? nil : connection.idleSince
+        if let handed = connection.present {
+            since = waitingSince(handed, lastProgress: connection.lastProgress)
+            limit += Self.timePerRecipient * handed.recipients.count
+            if handed.isDotSent, queue.jobs.contains(handed.job) {
+                limit += Self.timePerByte * min(Int(queue[queue.jobs[handed.job].message].contentCount), 4 << 20)
+            }
+        }
+        return since.flatMap { now.instant - $0 >= limit ? now.instant - $0 : nil }
+    }
+
+    // MARK: Direct connections
+
+    /// - Parameter share: How many connections this node may have.
+    func candidates(
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, share: Int, _ queue: borrowing MessageQueue,
+        at now: Instant
+    ) -> [ConnectionChoice.Candidate] {
+        let requiresTLS = queue[queue.jobs[key].message].options.tls == .required
+        let verifiesAll = lanes[lane].upstream.tls == .verify
+        // A connection can make way only between transactions.
+        let mayPipeline =
+            lanes[lane].upstream.pipelining
+            && lanes[lane].sites.first(at: site, isAtNextHost: true) == nil
+            && lanes[lane].pool.open <= share
+        return lanes[lane].sites.connections(to: site).compactMap { id in
+            guard let connection = connection(id), let session = connection.direct else { return nil }
+            let state: ConnectionChoice.Candidate.State =
+                switch connection.present?.isDotSent {
+                case nil: connection.isReady ? .idle : .opening
+                case true? where mayPipeline && connection.mayPipeline: .pipelinable
+                default: .busy
+                }
+            let isSuitable =
+                state != .busy && (connection.used == 0 || !queue.jobs[key].needsFreshConnection)
+                && session.suits(mail, requiresTLS: requiresTLS, verifiesAll: verifiesAll, at: now)
+            return ConnectionChoice.Candidate(id: id, session: session, state: state, isSuitable: isSuitable)
+        }
+    }
+
+    /// Limits the source address to its other connections at the job's site. Returns false if it has none.
+    mutating func reduceSiteConnections(
+        for mail: DirectTry?, without id: ConnectionID, _ source: LaneConnection.Source, _ now: Now
+    ) -> Bool {
+        guard let name = mail?.hosts.site else { return false }
+        let lane = source.lane
+        let site = lanes[lane].sites.touch(.hosts(name))
+        let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
+        let others = lanes[lane].sites.connections(to: site).count {
+            $0 != id && connections[$0.key].direct?.source == address
+        }
+        guard others > 0 else { return false }
+        lanes[lane].sites[health: site].limitConnections(of: address, to: others, at: now.instant)
+        return true
+    }
+}

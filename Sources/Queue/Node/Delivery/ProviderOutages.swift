@@ -1,0 +1,70 @@
+internal import Cluster
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What a node knows about providers that reject valid addresses.
+struct ProviderOutages: Sendable {
+    /// What a reply of "no such user" means.
+    enum Finding { case unknownUser, knownOutage, newOutage }
+
+    /// The most suppressions that one `review` withdraws, and the most expired rejections that it drops per provider.
+    private static let reviewedAtOnce = 1000
+
+    private var known = KnownRecipients()
+    private var surges = RejectionSurges()
+    private var nextReview = Instant(nanoseconds: 0)
+
+    static func recordKey(_ provider: String) -> String { "outage/" + provider }
+
+    mutating func recallDelivery(to address: [UInt8], at time: WallTime) { known.recall(address, at: time) }
+
+    mutating func recordDelivery(to address: Address, _ provider: ProviderID, _ now: Now) {
+        let wasRejected = known.accepted(address, at: now.wall)
+        surges.delivered(at: .init(address, provider), wasRejected: wasRejected, now.instant)
+    }
+
+    mutating func recordRejection(
+        of address: Address, _ reply: Reply, _ provider: ProviderID, named name: String, submitted: WallTime?,
+        isOutage: Bool, _ now: Now
+    ) -> Finding {
+        guard let state = known.rejected(address, submitted: submitted, at: now.wall) else { return .unknownUser }
+        let place = RecentRefusals.Place(address, provider)
+        surges.rejected(at: place, named: name, reply, now.wall)
+        if isOutage { return .knownOutage }
+        let isNew = state == .accepted || state == .reaccepted && submitted == nil
+        return isNew && surges.count(address, at: place, isReported: submitted != nil, now) ? .newOutage : .unknownUser
+    }
+
+    mutating func requestReview(at now: Instant) { nextReview = now }
+
+    /// Once a second, returns addresses whose suppressions an outage explains.
+    mutating func review(_ records: ClusterRecords, _ now: Now) -> [Address] {
+        guard !surges.providers.isEmpty, now.instant >= nextReview else { return [] }
+        nextReview = now.instant + .seconds(1)
+        var addresses: [Address] = []
+        for (place, name) in surges.providers.map({ ($0.key, $0.value.name) }) {
+            if records.visibleRecord(Self.recordKey(name), at: now.wall) == nil {
+                surges.expire(Self.reviewedAtOnce, at: place, now.wall)
+            } else {
+                addresses += surges.take(
+                    Self.reviewedAtOnce - addresses.count, at: place, until: now.wall)
+            }
+        }
+        return addresses
+    }
+
+    func problems(_ records: ClusterRecords, at now: Now) -> [Problem] {
+        surges.providers.values.sorted { $0.name < $1.name }.compactMap { provider in
+            guard provider.isRejecting,
+                let until = records.visibleRecord(Self.recordKey(provider.name), at: now.wall)?.expiry
+            else { return nil }
+            return Problem(
+                .providerOutage, severity: .warning, subject: provider.name,
+                summary: "\(provider.name) rejects many addresses as unknown that recently accepted mail",
+                says: provider.lastReply, effect: "mail to these addresses is deferred, and they are not suppressed",
+                baton: "retries them, and bounces those that are still rejected after \(until.rfc3339.prefix(16))Z",
+                you: "check the provider's status page · once it has recovered: baton queue retry --state retrying")
+        }
+    }
+}

@@ -1,0 +1,64 @@
+internal import Primitives
+internal import SMTP
+
+/// Which of a settlement's verdicts the sender is entries about (RFC 3461 §5.2).
+extension Settlement {
+    /// The cause to report to the sender for this recipient; nil if no report is due or wanted.
+    private func cause(
+        _ verdict: Verdict, _ recipient: UInt32, _ original: borrowing Message
+    ) -> DeliveryReport.Cause? {
+        guard !original.isSilent else { return nil }
+        let wanted = original.options.recipient(Int(recipient))
+        let cause: DeliveryReport.Cause
+        switch verdict {
+        case .delivered:
+            guard wanted.wants(.success), !isReportedOn else { return nil }
+            return .relayed
+        case .deferred, .stillWaiting: return isLate && wanted.wants(.delay) ? .delayed : nil
+        // Do not bounce for an unsubscribed recipient: list software would conclude that the address is dead.
+        case .suppressed(let reply) where reply == Unsubscription.refusal: return nil
+        case .failed, .suppressed: cause = .refused
+        case .expired: cause = .expired
+        case .givenUp(let reason): cause = .givenUp(reason)
+        case .withheld, .unanswered, .notSent: return nil
+        }
+        return wanted.wants(.failure) ? cause : nil
+    }
+
+    func isReportDue(_ original: borrowing Message) -> Bool {
+        guard original.reversePath != nil else { return false }
+        return verdicts.contains { cause($0.verdict, $0.recipient, original) != nil }
+    }
+
+    /// Whether the report returns the whole message instead of only its header (RFC 3461 §4.3, §6.2; RFC 8689 §5).
+    func returnsWhole(_ original: borrowing Message) -> Bool {
+        mayReturnWhole && original.options.returned == .whole
+            && original.options.tls != .required
+            && original.contentCount <= UInt64(DeliveryReport.maximumWhole)
+            && verdicts.contains { cause($0.verdict, $0.recipient, original)?.isFailure ?? false }
+    }
+
+    /// The most bytes of the original message that the report quotes.
+    func quotedLimit(_ original: borrowing Message) -> Int {
+        returnsWhole(original) ? DeliveryReport.maximumWhole : DeliveryReport.maximumHeader
+    }
+
+    /// The entries of the report on some of the verdicts; empty if no report is due.
+    func reportEntries(
+        for verdicts: ArraySlice<(recipient: UInt32, verdict: Verdict)>, _ original: borrowing Message, _ now: Now
+    ) -> [DeliveryReport.Recipient] {
+        let host = remote.isEmpty ? nil : String(remote.prefix { $0 != "[" && $0 != ":" })
+        var entries: [DeliveryReport.Recipient] = []
+        for (recipient, verdict) in verdicts {
+            guard let cause = cause(verdict, recipient, original) else { continue }
+            var entry = DeliveryReport.Recipient(
+                original.recipients[Int(recipient)].address, cause, reply: verdict.reply, remote: host,
+                lastAttempt: host == nil ? nil : now.wall)
+            entry.original = original.options.recipient(Int(recipient)).originalRecipient
+            entries.append(entry)
+        }
+        // A report of failures omits the delayed recipients. A later report covers them.
+        if entries.contains(where: \.cause.isFailure) { entries.removeAll { $0.cause == .delayed } }
+        return entries
+    }
+}

@@ -1,0 +1,145 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What happens to a recipient instead of what `FailoverPolicy` would decide.
+enum DirectAction {
+    case tryAgain(Reply), retryLater(Reply), failOver(Reply)
+}
+
+/// The replies of one transaction with an MX host, and what follows from them for the rest of the try.
+struct DirectReplies {
+    private struct Rejection {
+        let recipient: UInt32
+        let reply: Reply
+        let stage: Stage
+        /// Nil if the session ended without a reply.
+        let meaning: Classification?
+
+        var isBlock: Bool { meaning?.blocksAddress(reply, at: stage) == true }
+        var isGreylisting: Bool { meaning?.replyClass == .greylisted }
+        var concernsRecipient: Bool { (meaning?.against == .recipient || reply.hasRecipientStatus) && stage != .mail }
+
+        /// Throttling that cannot be about one recipient or domain.
+        var throttlesSite: Bool {
+            meaning?.against.isThrottling == true && !concernsRecipient
+                && (stage == .mail || reply.code == 421 || reply.containsIPAddress)
+        }
+    }
+
+    private let mail: DirectTry
+    private let source: LaneConnection.Source
+    private let rejections: [Rejection]
+    private let blocks: [Rejection]
+    private let delivered: Int
+    private let isIncomplete: Bool
+
+    init(
+        _ results: [SMTP.RecipientResult], for recipients: [UInt32], of mail: DirectTry,
+        _ source: LaneConnection.Source, classify: (Reply, Stage, _ recipient: UInt32) -> Classification
+    ) {
+        self.mail = mail
+        self.source = source
+        rejections = zip(recipients, results).compactMap { Self.rejection(of: $0, $1, classify) }
+        delivered = results.count(where: \.isDelivered)
+        // A host that takes some of the recipients does not block the address.
+        blocks = delivered > 0 || mail.isAtNextHost ? [] : rejections.filter(\.isBlock)
+        isIncomplete = results.contains(where: \.isLeftForNextTransaction)
+    }
+
+    var hasDelivered: Bool { delivered > 0 }
+    var hasRejections: Bool { !rejections.isEmpty }
+    var greylisted: [UInt32] { rejections.filter { $0.isGreylisting && $0.reply.isTransient }.map(\.recipient) }
+    /// The reply by which the first host throttles all mail.
+    var throttling: Reply? { mail.isAtNextHost ? nil : rejections.first(where: \.throttlesSite)?.reply }
+
+    /// What the replies show about the source address.
+    var sourceResults: [SourceWatch.Result] {
+        let failed = rejections.count(where: \.reply.isPermanent)
+        var found = [SourceWatch.Result.replies(sent: delivered, deferred: rejections.count - failed, failed: failed)]
+        if let block = blocks.first { found.append(.blocked(block.reply)) }
+        return found
+    }
+
+    /// The actions that apply if there is no further session.
+    func actions(hasOtherSource: Bool, hasOtherUpstream: Bool) -> [UInt32: DirectAction] {
+        var actions: [UInt32: DirectAction] = [:]
+        func keep(_ rejection: Rejection, stays: Bool) {
+            let leaves = !stays && hasOtherUpstream
+            actions[rejection.recipient] = leaves ? .failOver(rejection.reply) : .retryLater(rejection.reply)
+        }
+        // A later try can use an address that is not blocked.
+        if hasOtherSource { for block in blocks { keep(block, stays: false) } }
+        for rejection in rejections {
+            if rejection.isGreylisting || rejection.concernsRecipient, rejection.reply.isTransient {
+                keep(rejection, stays: true)
+            } else if mail.isAtNextHost, let first = mail.detour, isOverruled(rejection, by: first) {
+                keep(rejection, stays: first.staying.contains(rejection.recipient))
+            } else if rejection.meaning?.against == .access, !rejection.isBlock, !mail.hosts.prefers(source.host) {
+                // A backup host denies relaying. The preferred one may be back soon.
+                keep(rejection, stays: false)
+            }
+        }
+        return actions
+    }
+
+    /// Plans a session from another address or at the next host, and changes the actions of the recipients that get it.
+    func detour(from address: String, hasOtherSource: Bool, hasNextHost: Bool, _ actions: inout [UInt32: DirectAction])
+        -> DirectTry?
+    {
+        guard !mail.isAtNextHost, !isIncomplete else { return nil }
+        var mail = mail
+        var detour = mail.detour ?? DirectTry.Detour(lane: source.lane)
+        var moving = rejections.filter(\.reply.isTransient)
+        if !blocks.isEmpty, hasOtherSource, detour.blockedSource == nil {
+            moving = blocks
+            detour.blockedSource = address
+        } else if !moving.isEmpty, let others = mail.hosts.without(source.host),
+            hasNextHost
+        {
+            mail.hosts = others
+            detour.keptSource = address
+        } else {
+            return nil
+        }
+        detour.remote = source.remote
+        for rejection in moving {
+            detour.replies[rejection.recipient] = rejection.reply
+            if rejection.isGreylisting || rejection.concernsRecipient { detour.staying.insert(rejection.recipient) }
+            actions[rejection.recipient] = .tryAgain(rejection.reply)
+        }
+        mail.detour = detour
+        return mail
+    }
+
+    /// Whether the first host's deferral counts for more than this reply of the next. Backup hosts are often outdated, and
+    /// deny relaying or lack new mailboxes.
+    private func isOverruled(_ rejection: Rejection, by first: DirectTry.Detour) -> Bool {
+        let against = rejection.meaning?.against
+        if rejection.reply.isPermanent, against == .forbidden { return false }
+        if first.staying.contains(rejection.recipient) { return true }
+        return rejection.reply.isPermanent && against != .recipient && against != .message
+    }
+
+    private static func rejection(
+        of recipient: UInt32, _ result: SMTP.RecipientResult, _ classify: (Reply, Stage, UInt32) -> Classification
+    )
+        -> Rejection?
+    {
+        let reply: Reply
+        switch result.outcome {
+        case .delivered, .unanswered, .notSent(.tooManyRecipients, _), .notSent(.notPermitted, _): return nil
+        case .deferred(let said), .failed(let said): reply = said
+        case .notSent(let reason, let said):
+            reply = said.flatMap { $0.isTransient ? $0 : nil } ?? Reply(451, 4, 4, 2, reason.description)
+        }
+        let meaning = result.reply.map { classify($0, result.stage, recipient) }
+        return Rejection(recipient: recipient, reply: reply, stage: result.stage, meaning: meaning)
+    }
+}
+
+extension SMTP.RecipientResult {
+    fileprivate var isLeftForNextTransaction: Bool {
+        if case .notSent(.tooManyRecipients, _) = outcome { true } else { false }
+    }
+}

@@ -1,0 +1,62 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What one transaction shows about each of its recipient domains.
+struct DomainResults {
+    /// One recipient of each domain, and the domain's deferral; nil if the domain works.
+    private(set) var domains: [(address: Address, deferral: Reply?)] = []
+    private var positions: [UInt64: Int] = [:]
+
+    /// A normal response for one recipient outweighs the deferrals of the others.
+    mutating func add(_ result: SMTP.RecipientResult, for address: Address, deferral: Reply?) {
+        let works = result.isHeardOf
+        guard works || deferral != nil else { return }
+        if let known = positions[address.destinationKey] {
+            if works { domains[known].deferral = nil }
+        } else {
+            positions[address.destinationKey] = domains.count
+            domains.append((address, works ? nil : deferral))
+        }
+    }
+
+    /// The result's reply if it is a deferral caused by the recipient's domain. At a relay host, throttling counts only for
+    /// domains without a known provider, because providers have rate limits of their own.
+    static func deferral(
+        in result: SMTP.RecipientResult, _ provider: ProviderID, isDirect: Bool, classify: (Reply) -> Classification
+    ) -> Reply? {
+        if isDirect, let reply = result.directDeferral { return reply }
+        guard case .deferred(let reply) = result.outcome,
+            result.stage == .rcpt || result.stage == .data || result.stage == .finalDot
+        else { return nil }
+        switch classify(reply).against {
+        case .destination, .domain: return reply
+        case .pace where isDirect: return reply.hasRecipientStatus ? nil : reply
+        case .pace: return provider == .other ? reply : nil
+        case .concurrency: return isDirect ? reply : nil
+        case .nothing: return concernsDestination(reply, at: result.stage) ? reply : nil
+        default: return nil
+        }
+    }
+}
+
+extension SMTP.RecipientResult {
+    /// With direct delivery, the deferral to attribute to the domain when its host fails or drops the session.
+    fileprivate var directDeferral: Reply? {
+        switch outcome {
+        case .notSent(.tooManyRecipients, _), .notSent(.notPermitted, _), .notSent(.undecided, _): nil
+        case .notSent(let reason, let reply): reply ?? Reply(451, 4, 4, 2, reason.description)
+        case .deferred(let reply) where stage == .mail: reply
+        case .delivered, .deferred, .failed, .unanswered: nil
+        }
+    }
+
+    /// Whether the domain responded: it accepted the message, or permanently rejected only this recipient or message.
+    fileprivate var isHeardOf: Bool {
+        switch outcome {
+        case .delivered: true
+        case .failed(let reply): !reply.speaksOfUpstream(at: stage)
+        case .deferred, .notSent, .unanswered: false
+        }
+    }
+}

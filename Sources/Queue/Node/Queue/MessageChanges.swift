@@ -1,0 +1,236 @@
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// How attempts, outcomes and commands change a message: on the owner as it decides them, and on replicas from their frames.
+extension Message {
+    /// The cap on counts of attempts and tries read from a file, so that incrementing them cannot overflow.
+    static let maximumCount: UInt32 = 1 << 31
+
+    func known(_ chosen: [UInt32]) -> [Int] {
+        chosen.map { Int($0) }.filter { $0 < recipients.count }
+    }
+
+    // MARK: On the owner
+
+    /// Returns the attempt's number.
+    mutating func beginAttempt(for chosen: [UInt32], at upstream: String) -> UInt32 {
+        attempts += 1
+        hasBegun = true
+        for recipient in chosen {
+            recipients[Int(recipient)].openAttempt = attempts
+            recipients[Int(recipient)].upstream = upstream
+        }
+        return attempts
+    }
+
+    /// Makes recipients wait without counting their current try.
+    mutating func undoTry(of chosen: [UInt32], until due: Instant) {
+        for recipient in chosen {
+            recipients[Int(recipient)].tries -= 1
+            recipients[Int(recipient)].state = .waiting(until: due)
+        }
+    }
+
+    /// Applies a verdict to the recipient's state, and returns the result for the outcome frame.
+    mutating func apply(
+        _ verdict: Verdict, to recipient: Int, wait: Duration, isReplyCut: Bool, uncertain: UncertainPolicy, _ now: Now
+    ) -> Journal.RecipientResult {
+        let limit = isReplyCut ? Settlement.shortReplyLimit : Settlement.replyLimit
+        var text = verdict.text
+        if text.count > limit { text = Array(text.characterSafePrefix(limit)) }
+        let reply = verdict.reply
+        var result = Journal.RecipientResult(
+            recipient: UInt32(recipient), status: verdict.status, code: UInt16(clamping: reply?.code ?? 0),
+            enhanced: reply?.enhanced?.description ?? "", reply: text,
+            tries: recipients.read(recipient) { $0.tries })
+        recipients[recipient].openAttempt = 0
+        recipients[recipient].redirect = ""
+        switch verdict {
+        case .delivered: finish(recipient, .delivered)
+        case .failed, .givenUp: finish(recipient, .failed)
+        case .suppressed:
+            result.isSuppressed = true
+            finish(recipient, .failed)
+        case .expired: finish(recipient, .expired)
+        case .deferred:
+            result.due = now.wall + wait
+            recipients[recipient].state = .waiting(until: now.instant + wait)
+        case .withheld:
+            result.isHeld = true
+            recipients[recipient].state = .held
+        case .unanswered:
+            isUncertain = true
+            pendingCommand?.wasUnanswered = true
+            if uncertain == .hold {
+                result.isHeld = true
+                recipients[recipient].state = .held
+            } else {
+                result.due = now.wall + wait
+                recipients[recipient].state = .waiting(until: now.instant + wait)
+            }
+        case .notSent, .stillWaiting:
+            // The try is still in progress. After a crash it restarts at once, and must not be counted twice.
+            result.due = now.wall
+            result.tries = max(result.tries, 1) - 1
+        }
+        if !recipients.state(recipient).isFinished {
+            let line = reply?.description ?? String(decoding: text, as: UTF8.self)
+            recipients[recipient].lastReply = String(line.prefix(256))
+        }
+        return result
+    }
+
+    /// The selected, unfinished recipients. Cancelled ones can only be restored or removed permanently.
+    func targets(of command: Command) -> [Int] {
+        let isPermanent = command.verb == .cancel && command.keptFor == nil
+        return recipients.indices.filter { position in
+            if recipients[position].isFinished || command.recipients?.contains(position) == false {
+                return false
+            }
+            let isCancelled = removal(of: position) != nil
+            return isPermanent || isCancelled == (command.verb == .restore)
+        }
+    }
+
+    /// The targets whose hold or wait for the send time a command ends. Nil if it would send only part of a scheduled message.
+    func releasable(by pending: PendingCommand) -> [Int]? {
+        let held = pending.targets.filter { recipients[$0].state == .held }
+        guard held.isEmpty || pending.command.verb == .retry, isScheduled else { return held }
+        let waiting = recipients.indices.filter { if case .waiting = recipients[$0].state { true } else { false } }
+        let released = Set(waiting).intersection(pending.targets).sorted()
+        return released.isEmpty || released == waiting ? released : nil
+    }
+
+    /// Applies a command, and returns its frame and the record in it.
+    mutating func apply(_ verb: Command.Verb, _ command: Command, to chosen: [Int], _ now: Now) -> (
+        frame: Record, record: CommandRecord
+    ) {
+        var record = CommandRecord(
+            message: id, recipients: chosen.map { UInt32($0) }, time: now.wall,
+            by: command.by.truncated(toBytes: Node.commandTextLimit),
+            reason: command.reason.truncated(toBytes: Node.commandTextLimit))
+        let isKept = verb == .cancel && command.keptFor != nil
+        if isKept, let keptFor = command.keptFor {
+            record.removal = now.wall + keptFor
+            record.isPartial = chosen.count < Int(unfinished)
+        }
+        for recipient in chosen {
+            switch verb {
+            case .hold: hold(recipient, removingAt: nil)
+            case .cancel where isKept:
+                let removal = command.keptFor.map { Now(instant: now.instant + $0, wall: now.wall + $0) }
+                hold(recipient, removingAt: removal)
+            case .cancel: finish(recipient, .cancelled)
+            case .redirect: recipients[recipient].redirect = command.upstream
+            case .release, .restore, .retry, .bounce, .resend: release(recipient, record.time, now)
+            }
+        }
+        uncommitted += 1
+        let frame: Record
+        switch verb {
+        case .hold: frame = .hold(record)
+        case .cancel: frame = isKept ? .hold(record) : .cancel(record)
+        case .redirect: frame = .redirect(record, upstream: command.upstream)
+        default: frame = .release(record)
+        }
+        return (frame, record)
+    }
+
+    /// Checks the grace periods against the clock, and returns the cancelled recipients to remove now.
+    mutating func reviewRemovals(_ clock: ClockState, isDiskLow: Bool, _ now: Now) -> [Int] {
+        for position in restorable {
+            guard let removal = removal(of: position), removal.at <= now.instant,
+                let later = clock.postponement(of: removal.time, now)
+            else { continue }
+            postponeRemoval(of: position, until: later)
+        }
+        return restorable.filter { position in
+            isDiskLow || removal(of: position).map { $0.at <= now.instant } == true
+        }
+    }
+
+    // MARK: From frames
+
+    mutating func fold(_ attempt: AttemptRecord) {
+        attempts = max(attempts, min(attempt.number, Self.maximumCount))
+        isScheduled = false
+        for recipient in attempt.recipients.lazy.map(Int.init) where recipient < recipients.count {
+            recipients[recipient].openAttempt = attempt.number
+            recipients[recipient].upstream = attempt.upstream
+        }
+    }
+
+    /// Applies one recipient's result. Unless it is final, `fold(deferral:)` must follow.
+    @inline(__always)
+    mutating func fold(_ result: Journal.RecipientResult, from upstream: String) {
+        let position = Int(result.recipient)
+        recipients[position].openAttempt = 0
+        recipients[position].redirect = ""
+        recipients[position].tries = min(result.tries, Self.maximumCount)
+        recipients[position].upstream = upstream
+        switch result.status {
+        case .delivered: finish(position, .delivered)
+        case .failed: finish(position, .failed)
+        case .expired: finish(position, .expired)
+        case .deferred, .notSent, .unanswered: break
+        }
+    }
+
+    mutating func fold(
+        deferral result: Journal.RecipientResult, from upstream: String, until due: Instant, _ lanes: borrowing Lanes
+    ) {
+        let position = Int(result.recipient)
+        recipients[position].lastReply = String(
+            decoding: Array("\(result.code) \(result.enhanced) ".utf8) + result.reply.characterSafePrefix(256),
+            as: UTF8.self)
+        // Classifying every reply would slow recovery, so only the status code is read.
+        if result.smtpReply.hasRecipientStatus { recipients[position].delay = .recipient }
+        if result.status == .deferred || result.greylistedSource != nil,
+            let lane = lanes.index(of: upstream)
+        {
+            let greylisting = result.greylistedSource.map {
+                Greylisting(lane: lane, source: lanes[lane].sourceIndex(of: $0))
+            }
+            recipients[position].greylisting = greylisting
+        }
+        if result.status == .unanswered { isUncertain = true }
+        if result.isHeld {
+            recipients[position].state = .held
+        } else if !recipients[position].isFinished {
+            recipients[position].state = .waiting(
+                until: due)
+        }
+    }
+
+    mutating func fold(_ command: CommandRecord, _ verb: Command.Verb, upstream: String, _ now: Now) {
+        // A wall clock jump must not extend the grace period before a cancelled message is removed.
+        let removal = command.removal.map {
+            Now(instant: now.instant + min(max(.zero, $0 - now.wall), $0 - command.time), wall: $0)
+        }
+        let named =
+            command.recipients.isEmpty ? Array(recipients.indices) : known(command.recipients)
+        for recipient in named where !recipients[recipient].isFinished {
+            switch verb {
+            case .hold:
+                hold(recipient, removingAt: removal)
+                // Close the open attempt, so that `delivery.uncertain` is not applied to it after the hold is released.
+                recipients[recipient].openAttempt = 0
+            case .cancel: finish(recipient, .cancelled)
+            case .redirect: recipients[recipient].redirect = upstream
+            default: release(recipient, command.time, now)
+            }
+        }
+    }
+
+    /// Queues a delivered recipient again, because `upstream` has not passed the message on.
+    mutating func requeue(_ position: Int, _ command: CommandRecord, after upstream: String, _ now: Now) {
+        unfinished += 1
+        wasResent = true
+        recipients[position].state = .waiting(until: now.instant)
+        recipients[position].becomeDue(at: command.time)
+        recipients[position].failedUpstreams.append(upstream)
+        recipients[position].lastReply = command.reason.truncated(toBytes: 256)
+    }
+}

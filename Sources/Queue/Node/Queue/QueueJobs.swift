@@ -1,0 +1,71 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Splits jobs, and describes their mail.
+extension MessageQueue {
+    /// Creates a job in the same try, not yet queued at any upstream, for recipients that were removed from the given job.
+    mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
+        var job = jobs[key]
+        job.recipients = recipients
+        job.place = .unplaced
+        job.standing = .none
+        job.hasToken = false
+        job.countedBy = nil
+        self[job.message].jobs += 1
+        let part = jobs.insert(job)
+        claim(part)
+        return part
+    }
+
+    /// Splits a job into one job per recipient domain. The first result is the original job.
+    mutating func splitByDomain(_ key: JobKey) -> [JobKey] {
+        guard jobs[key].recipients.count > 1 else { return [key] }
+        let message = jobs[key].message
+        var groups: [[UInt32]] = []
+        var indices: [String: Int] = [:]
+        for recipient in jobs[key].recipients {
+            let domain = self[message].recipients[Int(recipient)].address.domainKey
+            if let known = indices[domain] {
+                groups[known].append(recipient)
+            } else {
+                indices[domain] = groups.count
+                groups.append([recipient])
+            }
+        }
+        jobs[key].recipients = groups[0]
+        return [key]
+            + groups.dropFirst().map { recipients in
+                let part = splitOff(recipients, from: key)
+                jobs[part].fairKey.destination =
+                    self[message].recipients[Int(recipients[0])].address.destinationKey
+                return part
+            }
+    }
+
+    func domain(of key: JobKey) -> String {
+        self[jobs[key].message].recipients[Int(jobs[key].recipients[0])].address.domainKey
+    }
+
+    mutating func mail(of job: JobKey) -> MailKey {
+        let key = jobs[job].message
+        let domain = self[key].recipients.read(Int(jobs[job].recipients[0])) { $0.address.destinationKey }
+        return MailKey(sender: self[key].senderKey, domain: domain, provider: jobs[job].provider)
+    }
+
+    /// The source address that the job should use at this upstream, as an index into `sourceAddresses`.
+    func requiredSource(of key: JobKey, _ lane: Int) -> Int? {
+        guard jobs.contains(key), let greylisting = jobs[key].greylisting, greylisting.lane == lane else {
+            return nil
+        }
+        return greylisting.source
+    }
+
+    /// A connection that was opened for this job failed.
+    mutating func sourceFailed(for key: JobKey) {
+        guard jobs.contains(key) else { return }
+        jobs[key].greylisting?.failedToConnect()
+        let job = jobs[key]
+        for recipient in job.recipients { self[job.message].recipients[Int(recipient)].greylisting = job.greylisting }
+    }
+}

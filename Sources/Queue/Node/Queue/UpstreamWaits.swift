@@ -1,0 +1,115 @@
+internal import Primitives
+internal import Routing
+
+/// Messages that were deferred because of an upstream's state or Baton's account there, and not because of the message.
+///
+/// They are retried ahead of schedule when the cause ends: an operator resets the upstream, the upstream is ejected, or it accepts
+/// mail again. While an upstream denies access, a different waiting message is tried there each minute.
+struct UpstreamWaits: Sendable {
+    static let probeInterval = Duration.minutes(1)
+
+    /// The waiting messages. Some may have been finished or tried since.
+    private var messages = Deque<MessageKey>()
+    /// The upstreams whose messages are being made due, and how many of `messages` remain to be checked.
+    private var ending: Router.Mask = 0
+    private var left = 0
+    /// For each upstream that denied access, when the next message is tried as a probe.
+    private var probes: [Int: Instant] = [:]
+    private var lastRetried: [Int: Instant] = [:]
+    /// The upstreams to which mail could not fail over, because they were down or disabled.
+    private var missed: Router.Mask = 0
+
+    /// Retries the waiting mail after the upstream has granted access again. This happens at most once a minute, since some of the
+    /// mail may be refused again. Returns false if it is too soon.
+    @discardableResult
+    mutating func tryRefused(by lane: Int, _ now: Now) -> Bool {
+        if let last = lastRetried[lane], now.instant - last < UpstreamWaits.probeInterval { return false }
+        lastRetried[lane] = now.instant
+        endWaits(for: lane, now)
+        return true
+    }
+
+    /// Starts making all messages due that wait because of this upstream.
+    mutating func endWaits(for lane: Int, _ now: Now) {
+        probes[lane] = nil
+        ending |= 1 << Router.Mask(lane)
+        left = messages.count
+    }
+
+    /// The most messages checked in one turn.
+    private static let waitsPerTurn = 1000
+
+    /// Records that a message is deferred because of these upstreams.
+    mutating func add(_ key: MessageKey, of queue: inout MessageQueue, awaiting upstreams: Router.Mask) {
+        queue[key].awaited |= upstreams
+        if !queue[key].isInUpstreamWaits {
+            queue[key].isInUpstreamWaits = true
+            messages.append(key)
+            // Start a pass over the list, which drops the entries of finished messages.
+            if messages.count > 2 * queue.count + Self.waitsPerTurn {
+                left = messages.count
+            }
+        }
+    }
+
+    /// Schedules the probes of upstreams that have denied access.
+    mutating func scheduleProbes(of upstreams: Router.Mask, among lanes: Range<Int>, _ now: Now) {
+        for lane in lanes where upstreams.has(upstream: lane) && probes[lane] == nil {
+            probes[lane] = now.instant + UpstreamWaits.probeInterval
+        }
+    }
+
+    mutating func recordMissed(_ upstreams: Router.Mask) { missed |= upstreams }
+
+    /// Retries the mail that could not fail over to this upstream. Returns false if there is none, or it is too soon.
+    mutating func retryMissed(at lane: Int, _ now: Now) -> Bool {
+        guard missed.has(upstream: lane), tryRefused(by: lane, now) else { return false }
+        missed &= ~Router.Mask.only(lane)
+        return true
+    }
+
+    /// When `tick` has something to do.
+    func nextDeadline(at now: Instant) -> Instant? { left > 0 ? now : probes.values.min() }
+
+    mutating func tick(_ queue: inout MessageQueue, _ now: Now) {
+        var turns = Self.waitsPerTurn
+        while left > 0, turns > 0 {
+            turns -= 1
+            left -= 1
+            _ = tryNext(of: ending, &queue, now)
+        }
+        if left == 0 { ending = 0 }
+        for (lane, at) in probes.sorted(by: { $0.key < $1.key }) where at <= now.instant {
+            var looks = min(messages.count, Self.waitsPerTurn)
+            var isTried = false
+            while looks > 0, !isTried {
+                looks -= 1
+                isTried = tryNext(of: 1 << Router.Mask(lane), &queue, now)
+            }
+            probes[lane] =
+                messages.isEmpty ? nil : now.instant + UpstreamWaits.probeInterval
+        }
+    }
+
+    /// Makes the first message due if it waits for one of these upstreams, or moves it to the back. Returns true if it
+    /// became due.
+    private mutating func tryNext(of upstreams: Router.Mask, _ queue: inout MessageQueue, _ now: Now) -> Bool {
+        guard let key = messages.popFirst(), queue.contains(key) else { return false }
+        guard queue[key].awaited != 0 else {
+            queue[key].isInUpstreamWaits = false
+            return false
+        }
+        guard queue[key].awaited & upstreams != 0, !queue[key].isScheduled else {
+            messages.append(key)
+            return false
+        }
+        queue[key].isInUpstreamWaits = false
+        queue[key].awaited = 0
+        for position in queue[key].recipients.indices {
+            guard case .waiting(let due) = queue[key].recipients[position].state, due > now.instant else { continue }
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+        }
+        queue.schedule(key)
+        return true
+    }
+}

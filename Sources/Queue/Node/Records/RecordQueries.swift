@@ -1,0 +1,29 @@
+internal import Cluster
+internal import Primitives
+
+extension ClusterRecords {
+    /// Nil if the record is missing, removed or expired.
+    func visibleRecord(_ key: String, at now: WallTime) -> ClusterRecord? {
+        value(key, at: now) == nil ? nil : record(key)
+    }
+
+    var problems: [Problem] {
+        ClusterRecords.Budget.allCases.compactMap { budget in
+            let fullness = fullness(of: budget)
+            guard fullness > 0.9 else { return nil }
+            let effect =
+                budget == .control
+                ? "no rule, key or ban can be added"
+                : "no suppression can be added, and hard bounces no longer suppress addresses"
+            return Problem(
+                .recordsFull, severity: .warning, subject: budget.name,
+                summary: "the cluster's \(budget.name) are \(Int(fullness * 100)) % full (the limit is "
+                    + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
+                effect: fullness >= 1 ? effect : "once they are full, \(effect)",
+                baton: "deletes expired bans, counters and suppressions after 7 days",
+                you: budget == .control
+                    ? "find what creates so many, and reuse the names of removed rules and credentials: baton audit"
+                    : "once all nodes are upgraded, lift the limit: \(VersionGate.finalizeCommand)")
+        }
+    }
+}

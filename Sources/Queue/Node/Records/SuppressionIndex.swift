@@ -1,0 +1,79 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What a node knows about the suppressions in the store without reading the disk.
+struct SuppressionIndex: Sendable {
+    private enum State { case unused, loading, loaded }
+
+    private var state = State.unused
+    private var isBehind = false
+    private var filter = KeyFilter()
+    private(set) var unsubscribedAt = Instant(nanoseconds: .min)
+    /// Tries that wait for a lookup.
+    private var tries: [Ticket: (message: MessageKey, forced: [Int])] = [:]
+
+    var mayHaveEntries: Bool { state == .loading || isBehind || !filter.isEmpty }
+
+    func mayContain(_ key: String) -> Bool { state == .loading || isBehind || filter.mayContain(KeyFilter.Hash(key)) }
+
+    /// Whether the list is in the store, and no longer in the cluster records.
+    var isInUse: Bool { state != .unused }
+
+    mutating func beginLoading() { state = .loading }
+    mutating func endLoading() { state = .loaded }
+    mutating func setBehind(_ isBehind: Bool) { self.isBehind = isBehind }
+    mutating func insert(_ hash: KeyFilter.Hash) { filter.insert(hash) }
+    mutating func recordUnsubscription(at now: Instant) { unsubscribedAt = now }
+
+    mutating func suspendTry(of key: MessageKey, forced: [Int], until ticket: Ticket) {
+        assert(tries[ticket] == nil)
+        tries[ticket] = (key, forced)
+    }
+
+    mutating func resumeTry(_ ticket: Ticket) -> (message: MessageKey, forced: [Int])? {
+        tries.removeValue(forKey: ticket)
+    }
+
+    // MARK: Keys to look up
+
+    func keys(forTryOf message: borrowing Message, checksList: Bool) -> [String] {
+        var keys: [String] = []
+        // Look up all unfinished recipients, because more may be due by the time the result arrives.
+        for position in message.recipients.indices where !message.recipients[position].isFinished {
+            let address = message.recipients[position].address
+            keys += (checksList ? storedKeys(of: address) : []) + unsubscriptionKeys(of: position, message)
+        }
+        return keys
+    }
+
+    func storedKeys(of address: Address) -> [String] {
+        (Suppression.keys(address.description) + Suppression.keys("@" + address.domainKey))
+            .filter { mayContain($0) }
+    }
+
+    /// The keys to look up before list mail goes to this recipient; nearly always none.
+    func unsubscriptionKeys(of position: Int, _ message: borrowing Message, includingErased: Bool = true) -> [String] {
+        guard let list = message.list, mayHaveEntries else { return [] }
+        // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
+        let original = message.options.recipient(position).originalAddress
+        let addresses = [message.recipients[position].address, original].compactMap { $0?.description }
+        return unsubscriptionKeys(
+            of: addresses, list: list, user: message.userName, includingErased: includingErased)
+    }
+
+    func unsubscriptionKeys(of addresses: [String], list: String, user: String, includingErased: Bool) -> [String] {
+        [list, MailingList.all]
+            .flatMap { list in
+                addresses.flatMap { address in
+                    let entry = Unsubscription(user: user, list: list, address: address)
+                    return entry.formerEntry(spelled: address).map { [entry, $0] } ?? [entry]
+                }
+            }
+            .filter {
+                mayContain(Unsubscription.prefix + $0.key)
+                    || includingErased && mayContain(Unsubscription.prefix + $0.listKey)
+            }
+            .map { Unsubscription.prefix + $0.key }
+    }
+}

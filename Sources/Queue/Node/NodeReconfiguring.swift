@@ -55,7 +55,7 @@ extension Node {
         applyRecords(now, &effects)
         for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
         waits.review.recordRouteChange(queue)
-        waits.stalled.look(returned: .max)
+        waits.stalled.beginPass(returned: .max)
     }
 
     private mutating func addLane(_ upstream: Upstream) {

@@ -87,7 +87,7 @@ package struct ClientBook: Sendable {
     private var sweepAt = 1024
     private var sweptAt = WallTime(milliseconds: 0)
     /// The counters to publish, each with the fraction of its limit that it had last reached.
-    private var told: [Key: Double] = [:]
+    private var sharesToPublish: [Key: Double] = [:]
     /// The counters that live peers have published, by node name.
     private var heard: [String: [Key: Count]] = [:]
     /// The number of live nodes, including this one.
@@ -168,8 +168,8 @@ package struct ClientBook: Sendable {
     private mutating func consider(_ key: Key, part: Double) {
         // Assume at least three nodes: none are known before the first heartbeat, and early connections may stay open.
         guard part * Double(4 * max(nodes, 3)) >= 1 else { return }
-        guard told[key] != nil || told.count < 16 * ClientBook.maximumPublished else { return }
-        told[key] = part
+        guard sharesToPublish[key] != nil || sharesToPublish.count < 16 * ClientBook.maximumPublished else { return }
+        sharesToPublish[key] = part
     }
 }
 
@@ -188,11 +188,13 @@ extension ClientBook {
     /// Encodes the counters for gossip; nil if there are no live peers.
     mutating func publish(at now: WallTime) -> [UInt8]? {
         guard nodes > 1 else { return nil }
-        told = told.filter { key, _ in counts[key].map { $0.used(at: now, key.period) > 0 } ?? false }
+        sharesToPublish = sharesToPublish.filter { key, _ in
+            counts[key].map { $0.used(at: now, key.period) > 0 } ?? false
+        }
         var writer = ByteWriter()
         writer.write(ClientBook.format)
         // A stable order keeps the record identical while the counts are, so gossip need not resend it.
-        let order = told.sorted { ($1.value, $0.key.client.name) < ($0.value, $1.key.client.name) }
+        let order = sharesToPublish.sorted { ($1.value, $0.key.client.name) < ($0.value, $1.key.client.name) }
         for (key, _) in order.prefix(ClientBook.maximumPublished) {
             guard let count = counts[key], writer.bytes.count < ClientBook.maximumPublishedBytes else { continue }
             writer.write(key.client.kind)

@@ -56,8 +56,8 @@ struct LaneConnection: Sendable {
     var messageLimit = Int.max
     /// Whether the connection uses TLS with a verified certificate.
     var isVerified = false
-    var present: Handed?
-    /// The transaction that is pipelined behind the final dot of `present`.
+    var current: Handed?
+    /// The transaction that is pipelined behind the final dot of `current`.
     var next: Handed?
     var used = 0
     var idleSince: Instant
@@ -73,7 +73,7 @@ struct LaneConnection: Sendable {
 }
 
 extension LaneConnection {
-    var assignments: [Handed] { [present, next].compactMap { $0 } }
+    var assignments: [Handed] { [current, next].compactMap { $0 } }
 
     /// Whether another transaction may be pipelined behind the current one.
     var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }

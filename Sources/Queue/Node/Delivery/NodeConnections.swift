@@ -25,7 +25,7 @@ extension Node {
         if let job = outbound.lanes[lane].takeReserved(id) {
             // If the job is routed again, no other may start on this connection meanwhile.
             outbound.lanes[lane].sites.isPumping = true
-            hand(to: id, reserved: job, now, &effects)
+            assignJob(to: id, reserved: job, now, &effects)
             outbound.lanes[lane].sites.isPumping = false
         } else if connection.probed != nil {
             close(id, now, &effects)
@@ -89,7 +89,7 @@ extension Node {
     /// Closes an idle connection now, and a busy one after the messages that it already has.
     mutating func retire(_ id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
         guard let connection = outbound.connection(id) else { return }
-        guard connection.present != nil else { return close(id, now, &effects) }
+        guard connection.current != nil else { return close(id, now, &effects) }
         outbound.stopReusing(id)
     }
 
@@ -135,7 +135,7 @@ extension Node {
         if waits.destinations.parkedCount > 0 {
             waits.destinations.recordUpstreamFailure(unreachableReply(lane), at: now.wall)
         }
-        waits.stalled.look(failed: 1 << Router.Mask(lane))
+        waits.stalled.beginPass(failed: 1 << Router.Mask(lane))
         attendStalled(now, &effects)
     }
 

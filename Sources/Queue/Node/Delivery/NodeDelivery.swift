@@ -9,7 +9,7 @@ internal import SMTP
 extension Node {
     // MARK: Assigning jobs
 
-    /// The most jobs that one call of `hand` moves to the retry queue.
+    /// The most jobs that one call of `assignJob` moves to the retry queue.
     private static let maximumMovedToRetries = 1000
     /// The remainder of a split job is divided into jobs of at most this many transactions, because each later split copies all of
     /// a job's remaining recipients.
@@ -23,27 +23,27 @@ extension Node {
         let health = router.monitor.checkConnections(to: lane, at: now.instant)
         guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
         if !outbound.lanes[lane].isDirect { releasePaced(lane, now) }
-        let lent = router.limits.connections(upstream: lane, at: now.instant)
+        let share = router.limits.connections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
-        while outbound.lanes[lane].pool.open > lent, let spare = outbound.lanes[lane].pool.idle.first {
+        while outbound.lanes[lane].pool.open > share, let spare = outbound.lanes[lane].pool.idle.first {
             if outbound.connection(spare)?.used == 0 {
                 outbound.lanes[lane].pool.removeIdle(spare)
-                hand(to: spare, now, &effects)
+                assignJob(to: spare, now, &effects)
             }
-            if let connection = outbound.connection(spare), connection.present == nil { close(spare, now, &effects) }
+            if let connection = outbound.connection(spare), connection.current == nil { close(spare, now, &effects) }
         }
         if outbound.lanes[lane].isDirect {
             let mayOpen = health.mayOpen || outbound.lanes[lane].pool.open == 0
-            return pumpDirect(lane, allowed: mayOpen ? lent : 0, now, &effects)
+            return pumpDirect(lane, allowed: mayOpen ? share : 0, now, &effects)
         }
         while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pool.takeIdle()
         {
-            hand(to: connection, now, &effects)
+            assignJob(to: connection, now, &effects)
         }
-        let allowed = min(health.connections, lent)
-        if lent > 0, health.mayOpen || outbound.lanes[lane].pool.open == 0 {
+        let allowed = min(health.connections, share)
+        if share > 0, health.mayOpen || outbound.lanes[lane].pool.open == 0 {
             // Close a used connection to make room for a job that needs a new one.
             while outbound.lanes[lane].pool.open >= allowed,
                 outbound.lanes[lane].freshCount > outbound.lanes[lane].pool.connecting,
@@ -60,11 +60,11 @@ extension Node {
             }
         }
         // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
-        guard (allowed...lent).contains(outbound.lanes[lane].pool.open) else { return }
+        guard (allowed...share).contains(outbound.lanes[lane].pool.open) else { return }
         while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pool.takePipelinable()
         {
-            hand(to: connection, now, &effects)
+            assignJob(to: connection, now, &effects)
         }
     }
 
@@ -86,7 +86,7 @@ extension Node {
     /// Starts the next ready job on a connection. If there is none, the connection becomes idle or pipelinable again.
     ///
     /// - Parameter reserved: A job that has left the queue to use this connection. It goes first.
-    mutating func hand(to id: ConnectionID, reserved: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func assignJob(to id: ConnectionID, reserved: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
         guard outbound.connections.contains(id.key) else { return }
         let lane = outbound.connections[id.key].lane
         let isFresh = outbound.connections[id.key].used == 0
@@ -176,9 +176,9 @@ extension Node {
         let handed = LaneConnection.Handed(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued,
-            isAhead: outbound.connections[id.key].present?.isDotSent == false)
-        if outbound.connections[id.key].present == nil {
-            outbound.connections[id.key].present = handed
+            isAhead: outbound.connections[id.key].current?.isDotSent == false)
+        if outbound.connections[id.key].current == nil {
+            outbound.connections[id.key].current = handed
         } else {
             outbound.connections[id.key].next = handed
         }
@@ -259,27 +259,27 @@ extension Node {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
             return settle(next, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         }
-        guard outbound.connections[id.key].present?.id == result.id,
-            let present = outbound.connections[id.key].present.take()
+        guard outbound.connections[id.key].current?.id == result.id,
+            let current = outbound.connections[id.key].current.take()
         else {
             return
         }
         var next = outbound.connections[id.key].next.take()
         let wasPipelined = next?.isAhead == false
         var response: Duration?
-        if result.connectionUsable, present.isDotSent, queue.jobs.contains(present.job),
-            queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit,
-            let since = outbound.waitingSince(present, lastProgress: outbound.connections[id.key].lastProgress)
+        if result.connectionUsable, current.isDotSent, queue.jobs.contains(current.job),
+            queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit,
+            let since = outbound.waitingSince(current, lastProgress: outbound.connections[id.key].lastProgress)
         {
             response = now.instant - since
         }
         outbound.connections[id.key].lastProgress = now.instant
         if result.connectionUsable {
             next?.begin(at: now.instant)
-            outbound.connections[id.key].present = next.take()
+            outbound.connections[id.key].current = next.take()
             outbound.connections[id.key].idleSince = now.instant
             outbound.lanes[lane].pool.removePipelinable(id)
-            if outbound.connections[id.key].present == nil {
+            if outbound.connections[id.key].current == nil {
                 if outbound.connections[id.key].used >= outbound.connections[id.key].messageLimit || state != .serving
                     || router.monitor.health[lane].isOff
                     || router.monitor.health[lane].isRefusing && outbound.lanes[lane].pool.open > 1
@@ -295,30 +295,30 @@ extension Node {
         }
         router.monitor.record(
             .timing(
-                total: now.instant - present.began, response: response, isConnectionUsable: result.connectionUsable),
+                total: now.instant - current.began, response: response, isConnectionUsable: result.connectionUsable),
             of: lane, at: now.instant)
-        settle(present, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
+        settle(current, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
         if var next {
             // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
             if router.monitor.health[lane].isConcurrencyLimited { next.isAhead = true }
             endStale(next, source, "the connection ended before this transaction started", now, &effects)
         }
         pump(lane, now, &effects)
-        if wasPipelined, mayHandAhead(to: id, now) { hand(to: id, now, &effects) }
+        if wasPipelined, mayAssignAhead(to: id, now) { assignJob(to: id, now, &effects) }
     }
 
     /// Whether to assign a connection's next message when its current transaction begins, instead of at the final dot.
     /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
-    private mutating func mayHandAhead(to id: ConnectionID, _ now: Now) -> Bool {
+    private mutating func mayAssignAhead(to id: ConnectionID, _ now: Now) -> Bool {
         guard state == .serving, outbound.connections.contains(id.key), outbound.connections[id.key].mayPipeline,
-            !outbound.connections[id.key].source.isDirect, let present = outbound.connections[id.key].present,
-            !outbound.transactions[SlabKey(number: present.id)].isAttemptCommitted, queue.jobs.contains(present.job)
+            !outbound.connections[id.key].source.isDirect, let current = outbound.connections[id.key].current,
+            !outbound.transactions[SlabKey(number: current.id)].isAttemptCommitted, queue.jobs.contains(current.job)
         else { return false }
         let lane = outbound.connections[id.key].lane
         // Only if no other connection would take the job sooner, and the current message is not large.
         return outbound.lanes[lane].reusableCount > outbound.lanes[lane].pool.open
             && outbound.lanes[lane].upstream.pipelining
-            && queue[queue.jobs[present.job].message].contentCount <= Node.inlineLimit
+            && queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit
             && router.monitor.checkConnections(to: lane, at: now.instant).isUsable
             && !router.monitor.health[lane].isRefusing
             && outbound.lanes[lane].pool.open <= router.limits.connections(upstream: lane, at: now.instant)

@@ -44,7 +44,7 @@ extension Node {
         }
         guard let match, !queue.jobs[key].needsFreshConnection else { return false }
         outbound.lanes[lane].pool.removeIdle(match)
-        hand(to: match, reserved: key, now, &effects)
+        assignJob(to: match, reserved: key, now, &effects)
         return true
     }
 
@@ -52,7 +52,7 @@ extension Node {
     /// is still busy, the job waits at the head of the queue.
     mutating func reconnect(_ id: ConnectionID, for key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
         let lane = outbound.connections[id.key].lane
-        guard outbound.connections[id.key].present == nil else { return enterLane(key, lane, atHead: true) }
+        guard outbound.connections[id.key].current == nil else { return enterLane(key, lane, atHead: true) }
         close(id, now, &effects)
         let replacement = open(lane, job: key, now, &effects)
         queue.jobs[key].standing = outbound.lanes[lane].reserve(replacement, for: key)

@@ -67,23 +67,23 @@ extension Node {
     /// Aborts a stalled connection's transactions that have not sent the final dot, if their mail suffers and another upstream
     /// can take it.
     private mutating func abandon(_ id: ConnectionID, after wait: Duration, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard let connection = outbound.connection(id), let present = connection.present else { return }
+        guard let connection = outbound.connection(id), let current = connection.current else { return }
         let lane = connection.lane
         outbound.lanes[lane].pool.removePipelinable(id)
         guard !router.monitor.authoritative.has(upstream: lane) else { return }
-        if let next = connection.next, leavesStalled(lane, next.job, now), present.isDotSent {
+        if let next = connection.next, leavesStalled(lane, next.job, now), current.isDotSent {
             abort(next.id, on: id, now, &effects)
         }
-        guard present.stall == nil, isTooLate(present, on: connection, now), leavesStalled(lane, present.job, now)
+        guard current.stall == nil, isTooLate(current, on: connection, now), leavesStalled(lane, current.job, now)
         else { return }
         let reply = Reply(
-            451, 4, 4, 2, "Baton got no reply \(present.isDotSent ? "to the final dot " : "")within \(wait.short)")
-        outbound.connections[id.key].present?.stall = reply
-        if present.isDotSent {
+            451, 4, 4, 2, "Baton got no reply \(current.isDotSent ? "to the final dot " : "")within \(wait.short)")
+        outbound.connections[id.key].current?.stall = reply
+        if current.isDotSent {
             // The upstream may have accepted this message, so keep waiting. Later mail can go elsewhere.
-            blame(Failure(upstream: lane, reply: reply, stage: .finalDot, cause: .overdue), present.job, now, &effects)
+            blame(Failure(upstream: lane, reply: reply, stage: .finalDot, cause: .overdue), current.job, now, &effects)
         } else {
-            effects.append(.interrupt(id, transaction: present.id))
+            effects.append(.interrupt(id, transaction: current.id))
         }
     }
 

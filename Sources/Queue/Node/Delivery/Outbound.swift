@@ -52,7 +52,7 @@ struct Outbound: ~Copyable, Sendable {
 
     func isDotSent(_ transaction: TransactionState, _ key: SlabKey) -> Bool {
         guard let connection = connection(transaction.connection) else { return false }
-        return [connection.present, connection.next].contains { $0?.id == key.number && $0?.isDotSent == true }
+        return [connection.current, connection.next].contains { $0?.id == key.number && $0?.isDotSent == true }
     }
 }
 

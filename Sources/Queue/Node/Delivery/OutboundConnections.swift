@@ -52,18 +52,18 @@ extension Outbound {
     mutating func putBack(_ id: ConnectionID) {
         let lane = connections[id.key].lane
         if let site = connections[id.key].direct?.site { lanes[lane].sites.touch(site) }
-        if connections[id.key].present == nil {
+        if connections[id.key].current == nil {
             lanes[lane].pool.addIdle(id)
-        } else if connections[id.key].present?.isDotSent == true {
+        } else if connections[id.key].current?.isDotSent == true {
             lanes[lane].pool.addPipelinable(id)
         }
     }
 
     /// Returns the connection's lane if another transaction can now be pipelined.
     mutating func recordDot(on id: ConnectionID, _ now: Now) -> Int? {
-        guard connections.contains(id.key), connections[id.key].present?.isDotSent == false else { return nil }
+        guard connections.contains(id.key), connections[id.key].current?.isDotSent == false else { return nil }
         let lane = connections[id.key].lane
-        connections[id.key].present?.isDotSent = true
+        connections[id.key].current?.isDotSent = true
         connections[id.key].next?.begin(at: now.instant)
         guard connections[id.key].mayPipeline, lanes[lane].upstream.pipelining else { return nil }
         if let site = connections[id.key].direct?.site {
@@ -171,7 +171,7 @@ extension Outbound {
         guard !connection.source.isDirect else { return nil }
         var limit = stallLimit
         var since = connection.isReady ? nil : connection.idleSince
-        if let handed = connection.present {
+        if let handed = connection.current {
             since = waitingSince(handed, lastProgress: connection.lastProgress)
             limit += Self.timePerRecipient * handed.recipients.count
             if handed.isDotSent, queue.jobs.contains(handed.job) {
@@ -198,7 +198,7 @@ extension Outbound {
         return lanes[lane].sites.connections(to: site).compactMap { id in
             guard let connection = connection(id), let session = connection.direct else { return nil }
             let state: ConnectionChoice.Candidate.State =
-                switch connection.present?.isDotSent {
+                switch connection.current?.isDotSent {
                 case nil: connection.isReady ? .idle : .opening
                 case true? where mayPipeline && connection.mayPipeline: .pipelinable
                 default: .busy

@@ -194,7 +194,7 @@ extension Node {
         case .wait: preconditionFailure("a waiting job was started")
         case .use(let id):
             outbound.lanes[lane].pool.removeIdle(id)
-            hand(to: id, reserved: key, now, &effects)
+            assignJob(to: id, reserved: key, now, &effects)
         case .open(let sources, let replaced):
             if let replaced { close(replaced, now, &effects) }
             while outbound.lanes[lane].pool.open >= allowed, let unused = outbound.lanes[lane].pool.idle.first {

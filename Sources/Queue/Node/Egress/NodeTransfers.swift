@@ -112,7 +112,7 @@ extension Node {
         effects.append(.interrupt(id, transaction: transaction))
         // The session would end a transaction pipelined behind another's final dot only after the reply to that dot. Ending it here
         // is safe, because the node never permits the final dot of a transaction that it has ended.
-        guard let connection = outbound.connection(id), connection.present?.isDotSent == true,
+        guard let connection = outbound.connection(id), connection.current?.isDotSent == true,
             var next = connection.next, next.id == transaction
         else { return }
         outbound.update(id) { ($0.next, $0.messageLimit) = (nil, 0) }

@@ -164,7 +164,7 @@ struct OverdueSurvey {
         case .running(let id):
             guard let connection = node.outbound.connection(id) else { return nil }
             index = connection.lane
-            if let began = connection.present?.began, now.instant - began > limit {
+            if let began = connection.current?.began, now.instant - began > limit {
                 let reason = FlowCounts.Reason(text: "no reply", upstream: lanes[index].name)
                 return lanes[index].isDirect ? .unreachable(reason) : .overdue(reason)
             }

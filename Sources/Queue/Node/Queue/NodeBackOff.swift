@@ -194,9 +194,9 @@ extension Node {
         return queue[key].recipients.contains {
             guard $0.state == .parked(entry) else { return false }
             let route = router.route(sender: sender, recipient: $0.address, marks: queue[key].marks)
-            let ways = router.mask(route: route, isNullSender: sender == nil)
+            let upstreams = router.mask(route: route, isNullSender: sender == nil)
             return outbound.lanes.indices.contains {
-                ways & (1 << Router.Mask($0)) != 0 && router.monitor.health[$0].isUsable
+                upstreams & (1 << Router.Mask($0)) != 0 && router.monitor.health[$0].isUsable
             }
         }
     }

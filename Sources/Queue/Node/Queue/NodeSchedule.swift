@@ -74,9 +74,10 @@ extension Node {
         if recipients.count == 1 {
             let only = recipients[0]
             let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients.read(only) { $0.tries > 0 }
-            let way = routeRecipient(only, key, releasedBy, now)
+            let grouping = routeRecipient(only, key, releasedBy, now)
             let job = claimJob(
-                way, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil, now.wall,
+                grouping, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil,
+                now.wall,
                 now)
             return place(job, now, &effects)
         }
@@ -90,22 +91,22 @@ extension Node {
         of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime, _ now: Now
     ) -> [JobKey] {
         var isRetry = releasedBy != nil || queue[key].isBacklog
-        var groups: [(way: JobGrouping, recipients: [UInt32])] = []
+        var groups: [(grouping: JobGrouping, recipients: [UInt32])] = []
         var indices: [JobGrouping: Int] = [:]
         for position in recipients {
             if queue[key].recipients[position].tries > 0 { isRetry = true }
-            let way = routeRecipient(position, key, releasedBy, now)
-            if let known = groups.first?.way == way ? 0 : indices[way] {
+            let grouping = routeRecipient(position, key, releasedBy, now)
+            if let known = groups.first?.grouping == grouping ? 0 : indices[grouping] {
                 groups[known].recipients.append(UInt32(position))
             } else {
-                if !groups.isEmpty { indices[way] = groups.count }
-                groups.append((way, [UInt32(position)]))
+                if !groups.isEmpty { indices[grouping] = groups.count }
+                groups.append((grouping, [UInt32(position)]))
             }
         }
         return groups.enumerated().map { number, group in
             // `Destinations.release` has already counted the first job against the window.
             let isCounted = releasedBy != nil && number == 0
-            return claimJob(group.way, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, now)
+            return claimJob(group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, now)
         }
     }
 
@@ -145,19 +146,19 @@ extension Node {
     }
 
     private mutating func claimJob(
-        _ way: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
+        _ grouping: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
         _ begun: WallTime,
         _ now: Now
     ) -> JobKey {
         let first = Int(recipients[0])
         let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
         let job = Job(
-            message: key, recipients: recipients, route: way.route, generation: waits.review.generation,
-            provider: way.provider, tried: way.failed, isRetry: isRetry,
+            message: key, recipients: recipients, route: grouping.route, generation: waits.review.generation,
+            provider: grouping.provider, tried: grouping.failed, isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
-            priority: router.priority(route: way.route) ?? queue[key].priority ?? 0, countedBy: way.counted,
-            greylisting: way.greylisting)
-        if let counted = way.counted, !isCounted { waits.destinations.began(counted) }
+            priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0, countedBy: grouping.counted,
+            greylisting: grouping.greylisting)
+        if let counted = grouping.counted, !isCounted { waits.destinations.began(counted) }
         queue[key].jobs += 1
         let jobKey = queue.jobs.insert(job)
         queue.claim(jobKey)
@@ -281,9 +282,9 @@ extension Node {
             return end(key, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
         }
         let isNullSender = queue[message].reversePath == nil
-        let ways = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
+        let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
         // If the route has no upstream, wait for any.
-        if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: ways == 0 ? .max : ways) }
+        if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: upstreams == 0 ? .max : upstreams) }
         if egress.faulty != 0 { noteWaiting(message, onRoute: queue.jobs[key].route) }
         let again = max(time, now.instant) + .seconds(1) + (spread ?? .minutes(1)) * random.fraction()
         queue[message].undoTry(of: recipients, until: again)

@@ -18,7 +18,7 @@ extension Node {
             // While this upstream was unusable, other upstreams' failures were blamed on the recipient domains. Probe those now.
             waits.destinations.probeAll()
         }
-        waits.stalled.look(returned: Router.Mask.only(lane))
+        waits.stalled.beginPass(returned: Router.Mask.only(lane))
         attendStalled(now, &effects)
     }
 }

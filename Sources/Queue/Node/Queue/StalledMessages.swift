@@ -43,7 +43,7 @@ struct StalledMessages: Sendable {
         countsByJournal.mapValues { $0.keys.reduce(0) { $0 | Router.Mask.only($1) } }
     }
 
-    mutating func look(returned: Router.Mask = 0, failed: Router.Mask = 0) {
+    mutating func beginPass(returned: Router.Mask = 0, failed: Router.Mask = 0) {
         self.returned |= returned
         self.failed |= failed
         left = messages.count

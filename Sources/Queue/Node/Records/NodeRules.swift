@@ -32,7 +32,7 @@ extension Node {
         let holdsSender = !shared.rules.senders.scopes.isSubset(of: before.senders.scopes)
         guard !domains.isEmpty || holdsSender, state == .serving else { return }
         waits.review.recordRuleChange(for: domains, queue)
-        waits.stalled.look(returned: .max)
+        waits.stalled.beginPass(returned: .max)
         // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
         reviewJobs(now, &effects)

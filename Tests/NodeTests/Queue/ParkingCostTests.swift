@@ -44,7 +44,8 @@ struct ParkingCostTests {
     func leaving() throws {
         let key = try parked()
         var left = Array(stride(from: 0, to: 1000, by: 50)) + [1]
-        probe.node.leaveParked(left, of: key, probe.now)
+        func unpark(in node: inout Node) { node.waits.leaveParked(left, of: key, in: &node.queue, probe.now) }
+        unpark(in: &probe.node)
         #expect(probe.status.parked == 49)
         probe.node.park(&left, of: key, probe.now)
         #expect(left.isEmpty && probe.status.parked == 50)

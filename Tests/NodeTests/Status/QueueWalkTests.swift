@@ -36,7 +36,8 @@ struct QueueWalkTests {
         }
         #expect(walk.matched == 20_000)
         #expect(walk.pending.count == 3)
-        #expect((0..<3).map { _ in walk.pending.popFirst()?.key.slot } == [3, 2, 1])
+        var pending = walk.pending
+        #expect((0..<3).map { _ in pending.popFirst()?.key.slot } == [3, 2, 1])
     }
 
     @Test("one turn builds the status of a limited number of recipients, and skips messages that have left the queue")

@@ -23,7 +23,6 @@ extension Node {
             queue[key].fold(attempt)
             let offset = queue[key].offset
             journals.withAnswered(in: id) { $0.record(upTo: offset &+ 1) }
-
         case .outcome(let outcome):
             for result in outcome.results where cluster.lateOutcomes.count > 0 {
                 cluster.dropLateOutcome(

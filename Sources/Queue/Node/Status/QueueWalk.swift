@@ -52,11 +52,11 @@ package struct QueueWalk: Sendable {
     private let limit: Int
     /// The next slot of the queue to scan; nil when the scan is complete.
     private var next: Int? = 0
-    private var matched = 0
+    private(set) var matched = 0
     /// The oldest matches, at most `limit`, whose status is not built yet.
-    private var pending = MinimumHeap<Match>()
+    private(set) var pending = MinimumHeap<Match>()
     /// Newest first until the search is complete, then oldest first.
-    private var messages: [MessageStatus] = []
+    private(set) var messages: [MessageStatus] = []
 
     package init(_ filter: QueueFilter, limit: Int) {
         self.filter = filter
@@ -66,7 +66,7 @@ package struct QueueWalk: Sendable {
         messageID = filter.messageID.map(SearchPattern.init(substring:))
     }
 
-    private mutating func add(_ id: MessageID, _ key: MessageKey) {
+    mutating func add(_ id: MessageID, _ key: MessageKey) {
         matched += 1
         if pending.count == limit {
             guard let newest = pending.first, id < newest.id else { return }

@@ -73,8 +73,6 @@ extension Node {
         cluster.describe("state", Array(state.rawValue.utf8))
         cluster.describe("disk", Array((storage.disk.isLow ? "low" : "ok").utf8))
         cluster.describe("zone", Array(configuration.zone.utf8))
-        // Version 0.1 offers REQUIRETLS and FUTURERELEASE only while all nodes announce this key.
-        cluster.describe("envelope", Array("1".utf8))
         cluster.describe(Node.lastAcceptsKey, Array("1".utf8))
     }
 

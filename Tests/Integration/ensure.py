@@ -7,7 +7,6 @@ import shlex
 import subprocess
 
 from event_support import KEY, Service
-from releases import released_program, start_released
 from support import BATON, Stage, check, command, equal, free_port, main, until, write_file
 from tiers import declare
 
@@ -173,16 +172,5 @@ def access():
             equal(done.returncode, status, done.stderr)
 
 
-@declare(needs="released")
-def older_node():
-    """a node of 0.2.0 rejects the request, and changes nothing"""
-    with Stage() as stage:
-        node = stage.node([free_port()])
-        start_released([node], released_program(stage, "35bd6ba"))
-        done = command(node, "key", "add", "shop", "--sender", "example.com", "--ensure")
-        check(done.returncode == 1 and "upgrade" in done.stderr, f"{done}")
-        equal(json.loads(node.get("/api/v1/keys")[1])["keys"], [], "the keys")
-
-
 if __name__ == "__main__":
-    main(command_table, repetition, secrets, access, older_node)
+    main(command_table, repetition, secrets, access)

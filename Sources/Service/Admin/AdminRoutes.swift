@@ -112,7 +112,7 @@ extension AdminAPI {
             try await $0.act($1)
         },
         .post(
-            "queue/exact-actions", .operate, "the same, but 404 on 0.1.0", audit: "queue", dryRun: .supported,
+            "queue/exact-actions", .operate, "an alias of `queue/actions`", audit: "queue", dryRun: .supported,
             takes: actionKeys
         ) { try await $0.act($1) },
         .post(

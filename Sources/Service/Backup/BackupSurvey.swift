@@ -38,8 +38,6 @@ struct BackupSurvey: Sendable {
         for one in responses.answers {
             if one.response.status == 200, let overview: Overview = one.response.decode() {
                 overviews[one.node] = overview
-            } else if one.response.status == 404 {
-                unreachable.append("\(one.node) runs a release without backups")
             } else {
                 unreachable.append("\(one.node) failed: \((one.response.decode() as ErrorAnswer?)?.error ?? "")")
             }

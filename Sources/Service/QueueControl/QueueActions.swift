@@ -293,10 +293,7 @@ extension ActionAnswer {
             remaining: 0, silent: [])
     }
 
-    /// The ids of the affected messages. Older nodes omit `affected`, so only their first thousand ids are known.
-    var affectedIDs: [String] {
-        affected ?? messages.filter { ActionAnswer.affectingOutcomes.contains($0.outcome) }.map(\.id)
-    }
+    var affectedIDs: [String] { affected ?? [] }
 
     fileprivate mutating func count(_ outcome: CommandAnswer, _ id: String) { count(outcome.rawValue, id) }
 

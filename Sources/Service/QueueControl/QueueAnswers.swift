@@ -64,7 +64,7 @@ package struct QueueListAnswer: Codable, Hashable, Sendable {
     package var messages: [MessageAnswer]
     /// The nodes that did not respond. Messages that only they hold are missing.
     package var silent: [String]
-    /// The `after` parameter for the next page; nil on the last page, and from older nodes.
+    /// The `after` parameter for the next page; nil on the last page.
     package var next: String?
 }
 
@@ -107,13 +107,7 @@ package struct ActionRequest: Codable, Hashable, Sendable {
         package init() {}
 
         package var isEmpty: Bool { self == Filter() }
-
-        /// Whether version 0.1.0 would apply an action with this filter to mail that the filter does not select.
-        package var needsExactMatching: Bool { [to, from, client, provider, upstream, state].contains { $0 != nil } }
     }
-
-    /// An alias of `queue/actions` that version 0.1.0 lacks, so that it responds 404 instead of acting on too many messages.
-    package static let exactPath = "/api/v1/queue/exact-actions"
 
     package var verb: String
     /// Complete ids or unambiguous prefixes.

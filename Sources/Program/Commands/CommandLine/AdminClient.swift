@@ -111,9 +111,6 @@ struct AdminClient: Sendable {
         }
         guard (200..<300).contains(response.status) else {
             let text = (try? JSONDecoder().decode(ErrorAnswer.self, from: Data(response.body)))?.error
-            if ensure != nil, text?.hasPrefix("no such route: POST \(Ensure.prefix)") == true {
-                throw CommandFailure("\(name) does not support --ensure, so nothing was done; upgrade the node")
-            }
             throw CommandFailure(
                 text ?? "\(name) returned status \(response.status)",
                 code: [400, 401, 403].contains(response.status) ? 2 : 1)

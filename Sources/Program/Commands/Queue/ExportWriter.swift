@@ -51,7 +51,7 @@ final class ExportWriter {
 
     /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.
     func write(_ message: MessageAnswer, from client: AdminClient) throws {
-        // Older nodes lack this route, so tolerate a failure. `finish` reports how many messages were exported without `stored`.
+        // The content is worth exporting even if this fails. `finish` reports how many messages were exported without `stored`.
         let stored: BackupMessage? = try? client.get("/api/v1/queue/\(message.id)/stored")
         try write(message, stored: stored, content: client.ask("GET", "/api/v1/queue/\(message.id)/raw"))
     }

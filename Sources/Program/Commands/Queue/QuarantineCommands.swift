@@ -100,7 +100,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
 extension AdminClient {
     /// Prints how to release a message or broadcast, if it is quarantined.
     func noteQuarantine(of id: String) {
-        // The route returns 404 if the item is not quarantined, or if the node's release has no quarantine.
+        // The route returns 404 if the item is not quarantined.
         guard let item: QuarantineAnswer.Item = try? get("/api/v1/quarantine/\(encoded(id))"), !item.cancelled else {
             return
         }

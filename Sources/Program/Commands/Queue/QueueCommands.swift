@@ -159,7 +159,7 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
 }
 
 private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
-    // Ignore a failure: SMTP users have no broadcasts, and older nodes do not support them.
+    // Ignore a failure: SMTP users have no broadcasts.
     let all = try? client.get("/api/v1/broadcasts?key=\(encoded(user))", as: BroadcastsAnswer.self)
     let ids = all?.broadcasts.filter { $0.key == user && [.scheduled, .sending].contains($0.state) }.compactMap(\.id)
     guard let ids, !ids.isEmpty else { return }
@@ -170,17 +170,7 @@ private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
 
 extension AdminClient {
     func perform(_ action: ActionRequest) throws -> ActionAnswer {
-        // Version 0.1.0 also acts on recipients that the filter does not select, which is harmless only for a retry.
-        guard action.filter?.needsExactMatching == true, action.verb != "retry" else {
-            return try post("/api/v1/queue/actions", action)
-        }
-        do {
-            return try post(ActionRequest.exactPath, action)
-        } catch let failure as CommandFailure where failure.text.contains(ActionRequest.exactPath) {
-            throw CommandFailure(
-                "no message was changed: this node runs version 0.1.0, which would also \(action.verb) mail that the "
-                    + "filter does not select. Use an upgraded node, or give message IDs without filters")
-        }
+        try post("/api/v1/queue/actions", action)
     }
 }
 
@@ -246,7 +236,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         guard let next = page.next, writer.written + writer.skipped < total else { break }
         let following: QueueListAnswer = try client.get(
             url("/api/v1/queue", items + [("limit", "10000"), ("after", next)]))
-        // Stop if the set of responding nodes changes: older nodes reject `after`, so their messages would be missing.
+        // Stop if the set of responding nodes changes: the messages of a node that missed a page would be missing.
         guard following.silent == page.silent else { break }
         page = following
     }

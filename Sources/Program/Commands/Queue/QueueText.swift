@@ -106,7 +106,6 @@ enum QueueText {
             "tryAgain": "unchanged: the journal has no owner at present, try again",
             "scheduled": "unchanged: scheduled mail can only be sent early to all of its recipients",
             "quarantined": "unchanged: quarantined after a crash, see baton quarantine list",
-            "olderOwner": "unchanged: the owner runs 0.1.0 and cannot act on single recipients; upgrade or drain it",
             "undecided": "unconfirmed, because the journal changed owner: check with baton trace ID",
             "noAnswer": "unconfirmed, because a node did not respond: check with baton trace ID",
         ]

@@ -81,19 +81,10 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
 private func forEachPage(
     _ client: AdminClient, _ query: [(String, String)], _ visit: ([SuppressionAnswer]) throws -> Void
 ) throws {
-    var options = [("count", "false")]
     var after: String? = ""
     while let start = after {
-        let page: SuppressionsAnswer
-        do {
-            page = try client.get(
-                url("/api/v1/suppressions", query + options + [("limit", "10000"), ("after", start)]))
-        } catch let failure as CommandFailure where !options.isEmpty && failure.text.contains("unknown parameter count")
-        {
-            // Older nodes do not know `count` and always count, which is cheap because their lists are short.
-            options = []
-            continue
-        }
+        let page: SuppressionsAnswer = try client.get(
+            url("/api/v1/suppressions", query + [("count", "false"), ("limit", "10000"), ("after", start)]))
         try visit(page.suppressions)
         after = page.next
     }

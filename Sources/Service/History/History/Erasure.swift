@@ -74,7 +74,7 @@ extension HistoryService {
         return answer
     }
 
-    /// The nodes that have not finished the erasure. Older releases are omitted: the erase response listed them in `remains`.
+    /// The nodes that have not finished the erasure.
     package func progress(ofErasure id: String, _ replicator: HistoryReplicator, _ sweeper: ErasureSweeper)
         async throws(ServiceError) -> ErasureAnswer
     {

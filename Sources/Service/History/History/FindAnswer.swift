@@ -111,8 +111,6 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
     /// Only in responses to peers: how far this node has read each journal.
     var positions: [String: MailHistory.Position]?
 
-    /// Whether the node runs an older release, whose history has no notes. Valid only if `positions` was requested.
-    var lacksNotes: Bool { positions?.values.contains { $0.notes != nil } != true }
 }
 
 /// `POST /api/v1/mail/erase`
@@ -136,7 +134,7 @@ package struct EraseAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// Only in responses to peers. Without it, a node of 0.3.0 reports that this node's files still hold the address.
     package var rewritesFiles: Bool?
-    /// The id for `GET /api/v1/mail/erasures/ID`. Older releases omit it.
+    /// The id for `GET /api/v1/mail/erasures/ID`.
     package var id: String?
     /// Added by `baton erase --wait`.
     package var waitingFor: [ErasureAnswer.Node]?

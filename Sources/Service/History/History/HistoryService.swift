@@ -90,7 +90,7 @@ package struct HistoryService: Sendable {
         var newest = try await history.find(named: rows)
         for start in stride(from: 0, to: rows.count, by: Self.rowsAtOnce) {
             let some = rows[start...].prefix(Self.rowsAtOnce)
-            // Older nodes ignore `rows`, and return every recipient of the messages in `ids`.
+            // Nodes of 0.3.0 read `rows` only if `ids` is present.
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
             let question = HTTPRequest(
                 method: "GET", path: "/api/v1/mail",

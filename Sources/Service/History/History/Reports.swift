@@ -32,23 +32,17 @@ extension HistoryService {
         var extents = await services.askPeers(question, timeout: PeerTimeout.command)
         let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
         let known = [try await extentHere(since: earliest, until: query.until)] + others
-        // Omit older nodes that cannot count by tag (no notes) or by minute (no `events`). Other replicas count their segments.
-        let counting = known.filter {
-            query.usesTags
-                ? !$0.lacksNotes : query.by != .minute || ($0.positions ?? [:]).values.allSatisfy { $0.events != nil }
-        }
-        query.nodes = counting.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
+        query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
         if query.nodes.isEmpty { query.nodes = [known[0].node] }
-        query.counters = Self.counters(counting, query)
-        let current = Set(known.filter { !$0.lacksNotes }.map(\.node))
-        var answer = try await ask(query, current)
+        query.counters = Self.counters(known, query)
+        var answer = try await ask(query)
         answer.remembered = known.compactMap(\.since).min()
         answer.damaged = FindAnswer.union(known.map(\.damaged))
         answer.silent = Array(Set(answer.silent + extents.silent)).sorted()
         guard compares else { return answer }
         (query.until, query.links) = (query.since, nil)
         query.since = query.since + (Duration.zero - length)
-        let before = try await ask(query, current)
+        let before = try await ask(query)
         let earlier = Dictionary(uniqueKeysWithValues: before.rows.map { ($0.key, $0) })
         // Compare no rows if they are grouped by time, because the preceding period has different keys.
         for index in answer.rows.indices where query.by.interval == nil {
@@ -70,11 +64,9 @@ extension HistoryService {
         }
         let needsRows = query.needsRows
         return holders.compactMapValues { holders in
-            // Older nodes report no event counts, so compare those only if every holder has one.
-            let hasEvents = holders.allSatisfy { $0.position.events != nil }
             func rank(_ position: MailHistory.Position) -> (Int, Int, Int, Int) {
                 (
-                    needsRows && position.hasRows == true ? 1 : 0, hasEvents ? position.events ?? 0 : 0,
+                    needsRows && position.hasRows == true ? 1 : 0, position.events ?? 0,
                     position.frames, position.notes ?? -1
                 )
             }
@@ -86,13 +78,11 @@ extension HistoryService {
     }
 
     /// Queries all nodes, and adds up their totals.
-    ///
-    /// - Parameter current: The nodes that can count tags and links.
-    private func ask(_ query: ReportQuery, _ current: Set<String>) async throws(ServiceError) -> ReportAnswer {
+    private func ask(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         var sums = ReportSums()
         var silent: Set<String> = []
         // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
-        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, current, to: &sums)) }
+        for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, to: &sums)) }
         var answer = ReportAnswer(query, sums, isShared: false)
         answer.silent = silent.sorted()
         return answer
@@ -100,33 +90,25 @@ extension HistoryService {
 
     /// Adds every node's totals for the query to `sums`. Returns the nodes that did not respond.
     private func add(
-        _ query: ReportQuery, _ current: Set<String>, to sums: inout ReportSums
+        _ query: ReportQuery, to sums: inout ReportSums
     ) async throws(ServiceError) -> [String] {
         var question = HTTPRequest(method: "GET", path: "/api/v1/report")
-        // Older nodes cannot group by month, so ask peers to group by day.
-        let isByMonth = query.by == .month
         question.query = [
-            (name: "by", value: isByMonth ? "day" : query.by.rawValue), (name: "since", value: query.since.rfc3339),
+            (name: "by", value: query.by.rawValue), (name: "since", value: query.since.rfc3339),
             (name: "until", value: query.until.rfc3339), (name: "nodes", value: query.nodes.joined(separator: ",")),
         ]
         if !query.counters.isEmpty {
             let pairs = query.counters.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
             question.query.append((name: "counters", value: pairs.joined(separator: ",")))
         }
-        for (name, value) in [("provider", query.provider), ("upstream", query.upstream), ("user", query.user)] {
-            if let value { question.query.append((name: name, value: value)) }
-        }
-        var (all, silent) = ([try await reportHere(query)], [String]())
-        for (isCurrent, members) in Dictionary(grouping: await services.otherNodes(), by: { current.contains($0.name) })
-        where isCurrent || !query.usesTags {
-            var question = question
-            for case (let name, let value?) in [("tag", query.tag), ("links", query.links?.rawValue)] where isCurrent {
-                question.query.append((name: name, value: value))
-            }
-            var peers = await services.askPeers(question, members, PeerTimeout.command)
-            all += peers.decoded(as: ReportAnswer.self).map(\.answer)
-            silent += peers.silent
-        }
+        let filters = [
+            ("provider", query.provider), ("upstream", query.upstream), ("user", query.user), ("tag", query.tag),
+            ("links", query.links?.rawValue),
+        ]
+        for case (let name, let value?) in filters { question.query.append((name: name, value: value)) }
+        let own = try await reportHere(query)
+        var peers = await services.askPeers(question, timeout: PeerTimeout.command)
+        let all = [own] + peers.decoded(as: ReportAnswer.self).map(\.answer)
         for answer in all {
             var part = ReportSums()
             for link in answer.links ?? [] {
@@ -135,7 +117,7 @@ extension HistoryService {
             if query.by == .tag { part.total = answer.total.sums }
             sums.add(part)
             for row in answer.rows {
-                sums.groups[isByMonth ? String(row.key.prefix(7)) : row.key, default: Sums()].add(row.sums)
+                sums.groups[row.key, default: Sums()].add(row.sums)
             }
             for cause in answer.causes {
                 var found = Sums()
@@ -144,7 +126,7 @@ extension HistoryService {
                 sums.causes[cause.cause, default: Sums()].add(found)
             }
         }
-        return silent
+        return peers.silent
     }
 
     private func reportHere(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {

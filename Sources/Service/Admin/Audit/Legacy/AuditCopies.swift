@@ -6,7 +6,6 @@ internal import NodeServices
 internal import Primitives
 
 /// Replicates `audit.db` before cluster version 3: a node sends each new entry to its peers, and fetches those that it missed.
-/// Older releases lack the routes that list the messages affected by an audited action.
 extension AdminAPI {
     private static let path = "/api/v1/audit/messages"
     /// The most entries in one response of another node.

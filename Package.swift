@@ -196,6 +196,7 @@ let service: [Target] = [
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "MailAPI", "Cluster",
             "Node", "Store", "MailHistory", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
+            "Configuration",
         ], path: "Sources/Service/NodeServices", swiftSettings: strict),
     .target(
         name: "QueueControl",
@@ -207,14 +208,14 @@ let service: [Target] = [
         name: "History",
         dependencies: [
             "Primitives", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Store", "SMTP", "MailHistory",
-            "EventStore", "Logging", "Node", "Relay", "NodeServices", "Coordination",
+            "EventStore", "Logging", "Node", "Relay", "NodeServices", "Submission", "Coordination",
         ], path: "Sources/Service/History/History", swiftSettings: strict),
     .target(
         name: "Campaigns",
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "Journal", "MailEvents",
             "Templates", "Contacts", "MailAPI", "Node", "Store", "MailHistory", "EventStore", "Submission",
-            "SendingAPI", "Relay", "NodeServices", "History", "Coordination",
+            "SendingAPI", "Relay", "NodeServices", "History", "Configuration", "Coordination",
         ], path: "Sources/Service/Campaigns", swiftSettings: strict),
     .target(
         name: "Events",
@@ -247,6 +248,7 @@ let service: [Target] = [
         name: "AdminTypes",
         dependencies: [
             "Primitives", "SMTP", "Routing", "Node", "MailHistory", "Configuration", "Relay", "Backup", "ClusterStatus",
+            "HTTP", "MailAPI", "NodeServices",
         ], path: "Sources/Service/AdminTypes", swiftSettings: unoptimised),
     .target(
         name: "SenderDomains", dependencies: ["Primitives", "EventLoop", "DNS", "SMTP", "Relay", "AdminTypes"],

@@ -107,7 +107,9 @@ def routes(method):
     """Read from the route table, so that a new route is tested too."""
     files = ("Admin/AdminRoutes.swift", "Campaigns/CampaignRoutes.swift")
     table = "".join(Path(ROOT, "Sources/Service", file).read_text() for file in files)
-    return re.findall(rf'\.{method}\(\s*"([^"]+)"', table)
+    endpoints = "".join(path.read_text() for path in Path(ROOT, "Sources/Service").rglob("*Endpoints.swift"))
+    paths = dict(re.findall(rf'let (\w+) = [^=(]+\.{method}\(\s*"([^"]+)"', endpoints))
+    return [paths[name] for name in re.findall(r"Endpoints\.(\w+)", table) if name in paths]
 
 
 def held_message(node, recipients=("ann@example.net",), name="1"):

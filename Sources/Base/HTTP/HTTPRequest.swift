@@ -25,12 +25,6 @@ package struct HTTPRequest: Sendable {
     /// The name of the authenticated user; nil on listeners without authentication.
     package var user: String?
 
-    // `RouteTable` sets the following two properties.
-    /// The path segment that matched the route's `{placeholder}`.
-    package internal(set) var parameter = ""
-    /// The route's action in the audit log.
-    package internal(set) var auditAction: String?
-
     package init(method: String, path: String, query: [(name: String, value: String)] = [], body: [UInt8] = []) {
         self.method = method
         self.path = path

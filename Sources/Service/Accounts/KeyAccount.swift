@@ -22,7 +22,7 @@ struct KeyAccount: Account, CampaignAPI {
     private static let maximumPasses = 250
     private static let auditReason = "requested with an API key"
 
-    private static let routes = RouteTable(prefix: "/api/v1/", campaignRoutes)
+    private static let routes = RouteTable(campaignRoutes)
 
     let services: NodeServices
     let broadcasts: BroadcastHost
@@ -172,7 +172,7 @@ struct KeyAccount: Account, CampaignAPI {
 
     // MARK: Lists and broadcasts
 
-    func campaigns(_ request: HTTPRequest) -> CampaignService {
+    func campaigns(_ request: RoutedRequest) -> CampaignService {
         CampaignService(broadcasts, for: Caller(of: request, origin: client), apiKey: key.name)
     }
 
@@ -180,7 +180,7 @@ struct KeyAccount: Account, CampaignAPI {
         let path = "/" + call.path.split(bytes: "/").joined(separator: "/")
         var request = HTTPRequest(method: call.method, path: path, query: call.query)
         (request.body, request.user) = (call.body.withBytes(call.body.all) { Array($0) }, key.name)
-        let response = await KeyAccount.routes.respondWithinLimits(
+        let response = await KeyAccount.routes.respond(
             to: request, from: .user(name: key.name, role: .operate), in: self)
         return (response.status, response.body)
     }

@@ -1,4 +1,3 @@
-package import HTTP
 internal import History
 internal import MailAPI
 internal import MailHistory
@@ -11,7 +10,7 @@ internal import SMTP
 /// Selects queued mail of one API key. Nodes exchange this query on a separate route, because an older node would
 /// ignore `batch` in the filter of a queue action and cancel too many messages.
 struct KeyMailQuery {
-    var user: String
+    var user: String?
     var senderDomain: String?
     var batch: String?
 }
@@ -20,24 +19,27 @@ extension NodeServices {
     /// Returns the ids of up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. A
     /// dead node's mail is listed by the nodes that hold replicas of its journals.
     func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
-        var request = HTTPRequest(method: "GET", path: "/api/v1/key-mail")
-        let parameters = [
-            ("user", query.user), ("senderDomain", query.senderDomain), ("batch", query.batch), ("limit", "\(limit)"),
-        ]
-        request.query = parameters.compactMap { name, value in value.map { (name: name, value: $0) } }
+        let endpoint = Endpoints.keyMail.query("user", query.user).query("senderDomain", query.senderDomain)
+            .query("batch", query.batch).query("limit", "\(limit)")
         let alive = await otherNodes().filter(\.status.isAlive)
-        var peers = await askPeers(request, alive, PeerTimeout.listing)
-        let ids = await queuedMailHere(request) + peers.decoded(as: [String].self).flatMap(\.answer)
+        let peers = await gather(endpoint, from: alive, timeout: PeerTimeout.listing)
+        let ids = await queuedMailHere(query, limit: limit) + peers.responses.flatMap(\.answer)
         return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
     }
 
-    package func queuedMailHere(_ request: HTTPRequest) async -> [String] {
-        var filter = QueueFilter()
-        filter.user = request.value("user")
-        filter.from = request.value("senderDomain").map { "@" + $0 }
-        filter.batch = request.value("batch")
-        filter.unfinishedOnly = true
+    package func queuedMailHere(_ request: RoutedRequest) async -> [String] {
+        let query = KeyMailQuery(
+            user: request.value("user"), senderDomain: request.value("senderDomain"), batch: request.value("batch"))
         let limit = request.value("limit").flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.listed
+        return await queuedMailHere(query, limit: limit)
+    }
+
+    private func queuedMailHere(_ query: KeyMailQuery, limit: Int) async -> [String] {
+        var filter = QueueFilter()
+        filter.user = query.user
+        filter.from = query.senderDomain.map { "@" + $0 }
+        filter.batch = query.batch
+        filter.unfinishedOnly = true
         return await queue.list(filter, limit: limit).messages.map(\.id.description)
     }
 }

@@ -1,11 +1,12 @@
 internal import Accounts
+internal import AdminTypes
 internal import Alerts
 internal import Backup
 package import Campaigns
 internal import Events
 package import HTTP
 internal import History
-internal import NodeServices
+package import NodeServices
 internal import Primitives
 internal import QueueControl
 internal import Relay
@@ -35,7 +36,7 @@ package struct AdminAPI: HTTPService {
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         // Reject before reading the body only over TCP. A Unix socket client that is still sending often misses the response.
-        guard case .remote = scope, head.path.hasPrefix(bytes: AdminAPI.routes.prefix) else { return nil }
+        guard case .remote = scope, head.path.hasPrefix(bytes: Endpoints.prefix) else { return nil }
         do throws(BadRequest) {
             _ = try AdminAPI.routes.route(for: head.withoutEnsure, from: authenticate(head))
             return nil
@@ -54,35 +55,32 @@ package struct AdminAPI: HTTPService {
     }
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
-        if let response = await HealthAPI(features).response(at: request.path) ?? Dashboard.answer(request.path) {
+        if let response = await HealthAPI(features).response(to: request) ?? Dashboard.answer(request.path) {
             return response
         }
-        guard request.path.hasPrefix(bytes: AdminAPI.routes.prefix) else {
+        guard request.path.hasPrefix(bytes: Endpoints.prefix) else {
             return .error(404, "no such route: \(request.method) \(request.path)")
         }
         do throws(BadRequest) {
-            let caller = try authenticate(request)
+            let principal = try authenticate(request)
             let path = request.path
             var request = request.withoutEnsure
-            if case .remote = scope, case .user(let name, _) = caller { request.user = name }
+            if case .remote = scope, case .user(let name, _) = principal { request.user = name }
             // Catch up first: changes are checked against this node's cluster records, for example whether a key exists.
             let isCurrent = request.method == "POST" && !isPeer ? await services.records.catchUpRecords() : true
-            if !isCurrent, try AdminAPI.routes.route(for: request, from: caller).route.needsMajority {
+            if !isCurrent, try AdminAPI.routes.route(for: request, from: principal).route.endpoint.needsMajority {
                 return .error(
                     503, "nothing was changed, because this node cannot catch up with a majority; see baton status")
             }
             func respond() async -> HTTPResponse {
-                await AdminAPI.routes.respondWithinLimits(to: request, from: caller, in: self) {
-                    () throws(ServiceError) in
-                    try AdminAPI.checkFields(of: request, from: caller)
-                }
+                await AdminAPI.routes.respond(to: request, from: principal, in: self)
             }
             let response: HTTPResponse
             if request.path == path {
                 response = await respond()
             } else {
-                let route = try AdminAPI.routes.route(for: request, from: caller).route
-                let isRemoval = ["/remove", "/lift", "/forget"].contains(where: route.path.hasSuffix)
+                let route = try AdminAPI.routes.route(for: request, from: principal).route
+                let isRemoval = ["/remove", "/lift", "/forget"].contains(where: route.endpoint.path.hasSuffix)
                 response = await services.ensure(isRemoval: isRemoval, isCurrent: isCurrent, respond)
             }
             guard isCurrent || response.status != 404 else {
@@ -94,7 +92,7 @@ package struct AdminAPI: HTTPService {
         }
     }
 
-    private func authenticate(_ request: HTTPRequest) throws(BadRequest) -> RouteTable<AdminAPI>.Caller {
+    private func authenticate(_ request: HTTPRequest) throws(BadRequest) -> Principal {
         switch scope {
         case .local: return .user(name: "socket", role: .administer)
         case .peer: return .peer
@@ -109,12 +107,12 @@ package struct AdminAPI: HTTPService {
         }
     }
 
-    func mayOperate(_ request: HTTPRequest) -> Bool {
-        if case .user(_, let role)? = try? authenticate(request) { role >= .operate } else { false }
+    func mayOperate(_ request: RoutedRequest) -> Bool {
+        if case .user(_, let role) = request.principal { role >= .operate } else { false }
     }
 
-    func currentUser(_ request: HTTPRequest) throws(BadRequest) -> UserAnswer {
-        guard case .user(let name, let role) = try authenticate(request) else {
+    func currentUser(_ request: RoutedRequest) throws(BadRequest) -> UserAnswer {
+        guard case .user(let name, let role) = request.principal else {
             throw BadRequest("a peer is not a user", status: 404)
         }
         return UserAnswer(name: name, role: role.rawValue)
@@ -126,7 +124,7 @@ extension HTTPRequest {
     fileprivate var withoutEnsure: HTTPRequest {
         var plain = self
         if method == "POST", let rest = path.removing(prefix: Ensure.prefix) {
-            plain.path = AdminAPI.routes.prefix + rest
+            plain.path = Endpoints.prefix + rest
         }
         return plain
     }
@@ -137,9 +135,11 @@ extension AdminAPI: CampaignAPI {
     var services: NodeServices { features.services }
     var isPeer: Bool { if case .peer = scope { true } else { false } }
 
-    func isLocal(_ request: HTTPRequest) -> Bool { isPeer || request.value("scope") == "local" }
+    func isLocal(_ request: RoutedRequest) -> Bool { isPeer || request.value("scope") == "local" }
 
-    func caller(_ request: HTTPRequest) -> Caller {
+    func reach(_ request: RoutedRequest) -> Reach { isLocal(request) ? .local : .cluster }
+
+    func caller(_ request: RoutedRequest) -> Caller {
         switch scope {
         case .local: Caller(of: request, origin: "socket")
         case .remote: Caller(of: request, origin: request.client)
@@ -147,28 +147,29 @@ extension AdminAPI: CampaignAPI {
         }
     }
 
-    func queue(_ request: HTTPRequest) -> QueueService { .init(services, reach: isLocal(request) ? .local : .cluster) }
-    func history(_ request: HTTPRequest) -> HistoryService {
-        .init(services, reach: isLocal(request) ? .local : .cluster)
+    func queue(_ request: RoutedRequest) -> QueueService { .init(services, reach: reach(request)) }
+    func history(_ request: RoutedRequest) -> HistoryService {
+        .init(services, reach: reach(request))
     }
-    func suppressions(_ request: HTTPRequest) -> SuppressionService { .init(services, for: caller(request)) }
-    func credentials(_ request: HTTPRequest) -> CredentialService {
+    func suppressions(_ request: RoutedRequest) -> SuppressionService { .init(services, for: caller(request)) }
+    func credentials(_ request: RoutedRequest) -> CredentialService {
         .init(services, features.broadcasts, for: caller(request))
     }
-    func templates(_ request: HTTPRequest) -> TemplateService { .init(services, for: caller(request)) }
-    func webhooks(_ request: HTTPRequest) -> WebhookService { .init(services, for: caller(request)) }
-    func alerts(_ request: HTTPRequest) -> AlertService { .init(services, for: caller(request)) }
-    func unsubscribes(_ request: HTTPRequest) -> UnsubscribeService { .init(services, for: caller(request)) }
-    func backups(_ request: HTTPRequest) -> BackupService { .init(services, for: caller(request)) }
-    package func campaigns(_ request: HTTPRequest) -> CampaignService {
+    func templates(_ request: RoutedRequest) -> TemplateService { .init(services, for: caller(request)) }
+    func webhooks(_ request: RoutedRequest) -> WebhookService { .init(services, for: caller(request)) }
+    func alerts(_ request: RoutedRequest) -> AlertService { .init(services, for: caller(request)) }
+    func unsubscribes(_ request: RoutedRequest) -> UnsubscribeService { .init(services, for: caller(request)) }
+    func backups(_ request: RoutedRequest) -> BackupService { .init(services, for: caller(request)) }
+    package func campaigns(_ request: RoutedRequest) -> CampaignService {
         .init(features.broadcasts, for: caller(request))
     }
 
-    func audit(_ change: AuditedChange, _ request: HTTPRequest) async {
+    func audit(_ change: AuditedChange, _ request: RoutedRequest) async {
         await services.audit(change, by: caller(request))
     }
 
-    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: HTTPRequest) async throws(ServiceError)
+    func confirm(_ outcome: RecordOutcome, as change: AuditedChange, _ request: RoutedRequest)
+        async throws(ServiceError)
     {
         try await services.confirm(outcome, as: change, by: caller(request))
     }

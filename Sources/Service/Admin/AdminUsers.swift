@@ -29,9 +29,3 @@ package final class AdminUsers: Sendable {
         return users.withLock { $0.filter { constantTimeEqual(SHA256.hash($0.token), hash) }.min { $0.role < $1.role } }
     }
 }
-
-/// `GET /api/v1/me`: the caller's name and role.
-struct UserAnswer: Codable, Hashable, Sendable {
-    var name: String
-    var role: String
-}

@@ -5,7 +5,6 @@ internal import Backup
 package import Campaigns
 internal import EventLoop
 internal import Events
-internal import HTTP
 internal import History
 internal import MailHistory
 internal import Node
@@ -49,7 +48,7 @@ package struct Features: Sendable {
     }
 
     private func sendAlerts() async {
-        await alerts.run { await AdminAPI(self, scope: .local).status(HTTPRequest(method: "GET", path: "")) }
+        await alerts.run { await clusterStatus(reach: .cluster) }
     }
 
     /// Synchronizes `audit.db` and `requests.db` with the peers until cluster version 3, and then migrates both to their stores.

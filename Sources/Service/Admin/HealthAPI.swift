@@ -31,13 +31,13 @@ package struct HealthAPI: HTTPService {
 
     package func answer(_ request: HTTPRequest) async -> HTTPResponse {
         if let refusal = refusal(of: request) { return refusal }
-        return await response(at: request.path) ?? .text("", status: 404)
+        return await response(to: request) ?? .text("", status: 404)
     }
 
     /// The response for a health or metrics path; nil for any other path.
-    func response(at path: String) async -> HTTPResponse? {
-        if let response = immediateAnswer(to: HTTPRequest(method: "GET", path: path)) { return response }
-        return switch path {
+    func response(to request: HTTPRequest) async -> HTTPResponse? {
+        if let response = immediateAnswer(to: request) { return response }
+        return switch request.path {
         case "/readyz": await readiness()
         case "/metrics": await metrics()
         default: nil

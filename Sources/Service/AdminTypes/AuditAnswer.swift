@@ -1,6 +1,5 @@
 package import MailHistory
 
-/// `GET /api/v1/audit`
 package struct AuditAnswer: Codable, Hashable, Sendable {
     /// Newest first.
     package var entries: [AuditEntry]

@@ -1,7 +1,6 @@
 package import ClusterStatus
 package import Node
 
-/// `GET /api/v1/nodes`.
 package struct NodesAnswer: Codable, Hashable, Sendable {
     package var time: String
     package var from: String
@@ -65,7 +64,6 @@ extension JournalsAnswer {
     }
 }
 
-/// `GET /api/v1/upstreams`.
 package struct UpstreamsAnswer: Codable, Hashable, Sendable {
     package var upstreams: [UpstreamStatus]
     package var silent: [String]
@@ -119,4 +117,15 @@ package struct ExaminationAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
 
     package init(lines: [Line], silent: [String]) { (self.lines, self.silent) = (lines, silent) }
+}
+
+/// The caller's name and role.
+package struct UserAnswer: Codable, Hashable, Sendable {
+    package var name: String
+    package var role: String
+
+    package init(name: String, role: String) {
+        self.name = name
+        self.role = role
+    }
 }

@@ -2,6 +2,8 @@ package import FoundationEssentials
 
 /// The body of the requests under `/api/v1/config`.
 package struct ConfigurationRequest: Codable, Sendable {
+    package enum CodingKeys: CodingKey { case text, files, dryRun, by, reason }
+
     package var text: String?
     /// The content of each file that `text` refers to, keyed by its path as written there.
     package var files: [String: Data]?

@@ -1,23 +1,6 @@
 package import ClusterStatus
 package import Node
 
-/// The body of commands on nodes and upstreams.
-package struct CommandBody: Codable, Hashable, Sendable {
-    package var by: String?
-    package var reason: String?
-    package var version: Int?
-    /// Replaces `delivery.drainTimeout` for one drain.
-    package var timeout: String?
-    /// Forgets a node even without a majority, or if mail needs it.
-    package var acceptLoss: Bool?
-    /// The nodes that will be removed after this one.
-    package var with: [String]?
-
-    package init(by: String? = nil, reason: String? = nil, version: Int? = nil, timeout: String? = nil) {
-        (self.by, self.reason, self.version, self.timeout) = (by, reason, version, timeout)
-    }
-}
-
 /// The configuration keys that a reload changed.
 package struct ReloadAnswer: Codable, Hashable, Sendable {
     package var changed: [String]

@@ -1,7 +1,6 @@
 package import Node
 internal import Primitives
 
-/// `GET /api/v1/quarantine`.
 package struct QuarantineAnswer: Codable, Hashable, Sendable {
     package struct Item: Codable, Hashable, Sendable {
         package var id: String

@@ -2,7 +2,6 @@ package import ClusterStatus
 package import Node
 internal import Primitives
 
-/// `GET /api/v1/rules`.
 package struct RulesAnswer: Codable, Hashable, Sendable {
     package var rules: [RuleAnswer]
 
@@ -11,6 +10,8 @@ package struct RulesAnswer: Codable, Hashable, Sendable {
 
 /// The body of `POST /api/v1/rules`. `POST /api/v1/rules/remove` needs only `mail`, `value` and `action`.
 package struct RuleRequest: Codable, Hashable, Sendable {
+    package enum CodingKeys: CodingKey { case mail, value, action, provider, upstream, until, by, reason }
+
     package var mail: String
     package var value: String
     package var action: String
@@ -51,7 +52,6 @@ package struct BansAnswer: Codable, Hashable, Sendable {
     package init(bans: [One]) { self.bans = bans }
 }
 
-/// `POST /api/v1/bans/lift`.
 package struct BansRequest: Codable, Hashable, Sendable {
     package var addresses: [String]
     package var by: String?

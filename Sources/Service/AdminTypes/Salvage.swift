@@ -4,6 +4,8 @@ internal import Primitives
 /// `GET /api/v1/salvage`: the journals that have lost their majority, and the effect of giving up the lost copies.
 package struct SalvageAnswer: Codable, Hashable, Sendable {
     package struct Lost: Codable, Hashable, Sendable {
+        enum CodingKeys: CodingKey { case node, disk, heard }
+
         package var node: String
         package var disk: String
         /// The time of the last contact with the lost node; nil if there was none since the responding node started.

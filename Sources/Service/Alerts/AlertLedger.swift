@@ -1,7 +1,7 @@
 internal import Primitives
 
 /// The alerts already sent to a channel. Nodes exchange their ledgers, so that another can take over without duplicates.
-struct AlertLedger: Codable, Sendable {
+package struct AlertLedger: Codable, Sendable {
     private static let maximumOpen = 200
     private static let perNotice = 20
     private static let flapMemory = Duration.minutes(30)

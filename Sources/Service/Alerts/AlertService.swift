@@ -1,6 +1,5 @@
 internal import Cluster
 internal import Configuration
-package import HTTP
 internal import MailAPI
 internal import MailEvents
 package import NodeServices
@@ -17,7 +16,6 @@ package struct AlertsAnswer: Codable, Sendable {
     package var channels: [Channel]
 }
 
-/// `POST /api/v1/alerts`.
 package struct AddedAlertAnswer: Codable, Sendable {
     package var text: String
     /// The signing secret. Nil unless the format is `json`, the only one that is signed.
@@ -44,7 +42,7 @@ package struct AlertService: Service {
             })
     }
 
-    package func add(_ request: HTTPRequest) async throws(ServiceError) -> AddedAlertAnswer {
+    package func add(_ request: AlertRequest) async throws(ServiceError) -> AddedAlertAnswer {
         let (status, all) = await (services.state.status(), services.stored(AlertChannel.self))
         var channel = try AlertService.channel(request, by: caller.name, at: status.time)
         let name = channel.recordName
@@ -103,17 +101,14 @@ package struct AlertService: Service {
         return channel
     }
 
-    private static func channel(_ request: HTTPRequest, by: String, at now: WallTime) throws(ServiceError)
+    private static func channel(_ request: AlertRequest, by: String, at now: WallTime) throws(ServiceError)
         -> AlertChannel
     {
-        var endpoint = Webhook(name: "", id: hexadecimal(randomBytes(8)), by: by, at: now)
-        let (word, from, to, severity) = try request.fields { fields throws(RequestError) in
-            (endpoint.name, endpoint.url) = try (fields.text("name") ?? "", fields.text("url") ?? "")
-            endpoint.allowsPrivate = try fields.boolean("allowPrivate") ?? false
-            return try (
-                fields.text("format"), fields.text("from"), fields.texts("to"), fields.text("severity") ?? "warning"
-            )
-        }
+        var endpoint = Webhook(name: request.name ?? "", id: hexadecimal(randomBytes(8)), by: by, at: now)
+        endpoint.url = request.url ?? ""
+        endpoint.allowsPrivate = request.allowPrivate
+        let (word, from, to) = (request.format, request.from, request.to)
+        let severity = request.severity ?? "warning"
         if let problem = UsersFile.problem(of: endpoint.name) { throw ServiceError("name: \(problem)") }
         guard !endpoint.name.contains(bytes: "/") else { throw ServiceError("name: cannot contain a slash") }
         guard let format = AlertChannel.Format(rawValue: word ?? (to.isEmpty ? "json" : "mail")) else {

@@ -1,7 +1,6 @@
 internal import Cluster
 package import ClusterStatus
 internal import EventLoop
-package import HTTP
 package import Node
 package import NodeServices
 internal import Platform
@@ -34,8 +33,8 @@ package final class AlertWatch: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    /// This node's ledgers by channel id, as the response to a peer's request.
-    package var ledgers: HTTPResponse { .json(states.withLock { $0.mapValues(\.ledger) }) }
+    /// This node's ledgers by channel id, which peers fetch.
+    package var ledgers: [String: AlertLedger] { states.withLock { $0.mapValues(\.ledger) } }
 
     package var problems: [Problem] {
         states.withLock { Array($0.values) }.filter(\.isFailing).map {
@@ -74,10 +73,9 @@ package final class AlertWatch: Sendable {
                 announced.map { Alert($0, at: Clock.wall()) }, folded: folded.map { Alert($0, at: Clock.wall()).key },
                 planned: planned, silent: status.silent,
                 at: Clock.instant())
-            var answers = await services.askPeers(
-                HTTPRequest(method: "GET", path: "/api/v1/alerts/ledgers"), Array(live.prefix(AlertWatch.watchers)),
-                PeerTimeout.listing)
-            let peers = answers.decoded(as: [String: AlertLedger].self)
+            let answers = await services.gather(
+                Endpoints.alertLedgers, from: Array(live.prefix(AlertWatch.watchers)), timeout: PeerTimeout.listing)
+            let peers = answers.responses
             states.withLock { $0 = $0.filter { id, _ in channels.contains { $0.endpoint.id == id } } }
             for channel in channels {
                 let ledgers = peers.compactMap { peer in peer.answer[channel.endpoint.id].map { (peer.node, $0) } }

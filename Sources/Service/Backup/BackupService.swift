@@ -30,14 +30,14 @@ package struct BackupService: Service {
     }
 
     /// Returns a page of this node's data, or forwards the request to the node that the parameter `node` names.
-    package func page(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+    package func page(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
         let me = await services.state.facts().name
         guard let node = request.value("node"), node != me else { return try await services.backupPage(request) }
         guard await services.otherNodes().map(\.name).contains(node) else {
             throw ServiceError("no node is named \(node); see baton nodes", .notFound)
         }
-        let forwarded = HTTPRequest(
-            method: "GET", path: request.path, query: request.query.filter { $0.name != "node" })
+        let forwarded = Endpoints.backupPart[request.parameter].query(request.query.filter { $0.name != "node" })
+            .request()
         guard let response = await services.ask(node, forwarded, timeout: PeerTimeout.command) else {
             throw ServiceError("\(node) did not respond; see baton status", .unavailable)
         }
@@ -59,7 +59,7 @@ extension NodeServices {
     /// The most bytes of message content in one page. A larger message gets a page of its own.
     private static let contentPerPage: UInt64 = 1 << 20
 
-    fileprivate func backupPage(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+    fileprivate func backupPage(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
         let after = request.value("after") ?? ""
         switch request.parameter {
         case "overview": return .json(try await backupOverview())

@@ -30,7 +30,7 @@ struct BackupSurvey: Sendable {
     init(_ services: NodeServices) async throws(ServiceError) {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
-        let request = HTTPRequest(method: "GET", path: "/api/v1/backup/overview")
+        let request = Endpoints.backupPart["overview"].request()
         async let asked = services.askPeers(request, members, BackupSurvey.overviewTimeout)
         overviews[facts.name] = try await services.backupOverview()
         let responses = await asked

@@ -141,7 +141,6 @@ extension MessageStatus {
 
 // MARK: Requests and responses
 
-/// `POST /api/v1/backup`
 package struct BackupRequest: Codable, Sendable {
     package var queue: Bool?
     package var allowIncomplete: Bool?
@@ -208,7 +207,6 @@ package struct RestoreStart: Codable, Sendable {
     package var repeated: Bool
 }
 
-/// `POST /api/v1/restore/parts`
 package struct RestorePartRequest: Codable, Sendable {
     /// The id of the backup.
     package var backup: String

@@ -1,4 +1,3 @@
-internal import HTTP
 package import NodeServices
 internal import Primitives
 package import Submission
@@ -12,9 +11,9 @@ extension NodeServices {
         if let (message, options) = await backup.queued([id])[0], let fields = await backup.storedFields(of: message) {
             return BackupMessage(message, options, fields: fields)
         }
-        let request = HTTPRequest(method: "GET", path: "/api/v1/queue/\(id)/stored")
-        var peers = isLocal ? PeerAnswers() : await askPeers(request, timeout: PeerTimeout.listing)
-        if let found = peers.decoded(as: BackupMessage.self).first { return found.answer }
+        let peers = await gather(
+            Endpoints.storedMessage[id.description], from: isLocal ? [] : otherNodes(), timeout: PeerTimeout.listing)
+        if let found = peers.responses.first { return found.answer }
         throw ServiceError("no node can read the message \(id)\(PeerAnswers.note(silent: peers.silent))", .notFound)
     }
 }

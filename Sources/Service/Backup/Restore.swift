@@ -110,7 +110,7 @@ extension BackupService {
         try await restoreStore(of: manifest.id).note([:])
         // Make `wait --for can-lose-one` wait until the other nodes have copied the restored history.
         replicator.noteRestore()
-        let compare = HTTPRequest(method: "POST", path: "/api/v1/history/compare")
+        let compare = Endpoints.compareHistory.request()
         let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).silent
         await audit(.init(manifest.summary, verb: "finished"))
         return DoneAnswer(done: true, text: "restored \(manifest.summary)", silent: silent)
@@ -173,9 +173,7 @@ extension BackupService {
             throw ServiceError("cannot write the audit log: \(error)", .failed)
         }
         if await services.audit.confirm(within: PeerTimeout.command) { return }
-        var peers = await services.askPeers(
-            HTTPRequest(method: "POST", path: "/api/v1/audit", body: body), timeout: PeerTimeout.command)
-        _ = peers.decoded(as: DoneAnswer.self)
+        let peers = await services.gather(Endpoints.storeAudit, entries, timeout: PeerTimeout.command)
         guard peers.silent.isEmpty else {
             throw ServiceError("the audit log was not stored on \(peers.silent.joined(separator: ", "))", .unavailable)
         }

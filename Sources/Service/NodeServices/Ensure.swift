@@ -9,7 +9,7 @@ internal import Synchronization
 /// A service skips writes that would change nothing. Every write is audited, and auditing sets the response's `changed` flag.
 package final class Ensure: Sendable {
     /// A path prefix is used instead of a body field, so that an older node rejects the request before it changes anything.
-    package static let prefix = "/api/v1/ensure/"
+    package static let prefix = Endpoints.prefix + "ensure/"
     @TaskLocal static var current: Ensure?
 
     package static var isRequested: Bool { current != nil }

@@ -105,6 +105,25 @@ package struct PeerAnswers: Sendable {
 }
 
 extension NodeServices {
+    /// Calls an endpoint on other nodes in parallel, by default on all. `silent` names those that failed or did not respond.
+    package func gather<Request: Encodable, Response: Decodable>(
+        _ endpoint: Endpoint<Request, Response>, _ body: Request? = nil, from members: [Membership.Member]? = nil,
+        timeout: Duration
+    ) async -> (responses: [(node: String, answer: Response)], silent: [String]) {
+        let members = if let members { members } else { await otherNodes() }
+        var peers = await askPeers(endpoint.request(body), members, timeout)
+        let responses = peers.decoded(as: Response.self)
+        return (responses, peers.silent)
+    }
+
+    /// Calls an endpoint on one other node; nil if it failed or did not respond.
+    package func call<Request: Encodable, Response: Decodable>(
+        _ endpoint: Endpoint<Request, Response>, _ body: Request? = nil, on node: String, timeout: Duration
+    ) async -> Response? {
+        await gather(endpoint, body, from: otherNodes().filter { $0.name == node }, timeout: timeout).responses.first?
+            .answer
+    }
+
     /// Sends a request to all other nodes in parallel. Nodes that are down count as silent at once.
     package func askPeers(_ request: HTTPRequest, timeout: Duration) async -> PeerAnswers {
         await askPeers(request, await otherNodes(), timeout)

@@ -42,8 +42,5 @@ package enum RequestLimits {
         guard JSONSize(of: request.body).values <= jsonValues else {
             throw ServiceError("the body has more than \(jsonValues) JSON values; split the request", .tooLarge)
         }
-        let (by, reason) = request.attribution
-        try check(by, "by", atMost: name)
-        try check(reason, "reason", atMost: RequestLimits.reason)
     }
 }

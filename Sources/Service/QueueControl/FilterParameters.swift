@@ -1,4 +1,3 @@
-internal import HTTP
 internal import Node
 package import NodeServices
 internal import Primitives
@@ -41,10 +40,9 @@ extension ActionRequest.Filter {
     }
 
     /// The request that lists a peer's matching messages.
-    func listing(ids: [String], after: ULID? = nil, limit: Int) -> HTTPRequest {
-        var parameters = ids.map { (name: "id", value: $0) } + query + [(name: "limit", value: "\(limit)")]
-        if let after { parameters.append(("after", after.description)) }
-        return HTTPRequest(method: "GET", path: "/api/v1/queue", query: parameters)
+    func listing(ids: [String], after: ULID? = nil, limit: Int) -> QueryEndpoint<QueueListAnswer> {
+        Endpoints.queue.query(ids.map { ("id", $0) }).query(query).query("limit", "\(limit)").query(
+            "after", after?.description)
     }
 
     func queueFilter(ids: [String]) throws(ServiceError) -> QueueFilter {

@@ -1,5 +1,4 @@
 internal import FoundationEssentials
-internal import HTTP
 package import Node
 package import NodeServices
 internal import Primitives
@@ -148,10 +147,7 @@ extension QueueService {
             // Ignore errors: only an invalid filter or id throws, and both were validated when the messages were looked up.
             return try? await actHere(asked, verb)
         }
-        var request = HTTPRequest(method: "POST", path: "/api/v1/queue/actions")
-        request.body = Array((try? JSONEncoder().encode(asked)) ?? Data())
-        guard let response = await services.ask(node, request, timeout: PeerTimeout.command) else { return nil }
-        return response.status == 200 ? response.decode() : nil
+        return await services.call(Endpoints.queueAction, asked, on: node, timeout: PeerTimeout.command)
     }
 
     // MARK: Single messages

@@ -57,7 +57,6 @@ package struct MessageAnswer: Codable, Hashable, Sendable {
     }
 }
 
-/// `GET /api/v1/queue`.
 package struct QueueListAnswer: Codable, Hashable, Sendable {
     /// How many messages match; `messages` is cut at the limit.
     package var matched: Int
@@ -68,7 +67,6 @@ package struct QueueListAnswer: Codable, Hashable, Sendable {
     package var next: String?
 }
 
-/// `GET /api/v1/queue/summary?by=…`.
 package struct QueueSummaryAnswer: Codable, Hashable, Sendable {
     package struct Row: Codable, Hashable, Sendable {
         package var key: String
@@ -90,6 +88,8 @@ package struct QueueSummaryAnswer: Codable, Hashable, Sendable {
 
 /// The body of `POST /api/v1/queue/actions`.
 package struct ActionRequest: Codable, Hashable, Sendable {
+    private enum CodingKeys: CodingKey { case verb, ids, filter, all, reason, by, dryRun, upstream, now }
+
     package struct Filter: Codable, Hashable, Sendable {
         package var to: String?
         package var from: String?
@@ -121,6 +121,8 @@ package struct ActionRequest: Codable, Hashable, Sendable {
     package var upstream: String?
     /// Makes `cancel` permanent.
     package var now: Bool?
+    /// The keys of `filter` as the client wrote them. Set only on the node that received the request.
+    package internal(set) var filterKeys: [String] = []
 
     package init(verb: String) { self.verb = verb }
 }
@@ -180,7 +182,6 @@ extension DialogueAnswer.Transaction {
     }
 }
 
-/// `GET /api/v1/trace/ID`.
 package struct TraceAnswer: Codable, Hashable, Sendable {
     package struct Event: Codable, Hashable, Sendable {
         package var time: String

@@ -81,10 +81,10 @@ package struct QueueService: Sendable {
     ) async throws(ServiceError) -> QueueListAnswer {
         let own = try await listHere(filter, ids: ids, after: after, limit: limit)
         guard reach == .cluster else { return own }
-        let request = filter.listing(ids: ids, after: after, limit: limit)
         let me = await services.state.facts().name
-        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
-        let others = peers.decoded(as: QueueListAnswer.self)
+        let peers = await services.gather(
+            filter.listing(ids: ids, after: after, limit: limit), timeout: PeerTimeout.listing)
+        let others = peers.responses
         var merged: [String: MessageAnswer] = [:]
         for (node, answer) in [(node: me, answer: own)] + others {
             for message in answer.messages where merged[message.id] == nil || message.owner == node {
@@ -142,9 +142,9 @@ package struct QueueService: Sendable {
             counted, by: key, matched: matched - (messages.count - counted.count), deferring: status.destinations,
             at: status.time)
         guard reach == .cluster else { return answer }
-        let request = HTTPRequest(method: "GET", path: "/api/v1/queue/summary", query: given.query + [("by", by)])
-        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
-        for (_, other) in peers.decoded(as: QueueSummaryAnswer.self) { answer.add(other) }
+        let peers = await services.gather(
+            Endpoints.queueSummary.query(given.query).query("by", by), timeout: PeerTimeout.listing)
+        for (_, other) in peers.responses { answer.add(other) }
         answer.silent = peers.silent
         return answer
     }
@@ -160,10 +160,10 @@ package struct QueueService: Sendable {
             return content
         }
         if reach == .cluster {
-            let question = HTTPRequest(method: "GET", path: "/api/v1/queue/\(message.id)/raw")
+            let request = Endpoints.messageContent[message.id].request()
             var nodes = await services.otherNodes()
             if let owner = message.owner { nodes = nodes.filter { $0.name == owner } }
-            let answers = await services.askPeers(question, nodes, PeerTimeout.command).answers
+            let answers = await services.askPeers(request, nodes, PeerTimeout.command).answers
             if let good = answers.first(where: { $0.response.status == 200 }) { return good.response.body }
         }
         throw ServiceError("the content of \(message.id) cannot be read now", .unavailable)

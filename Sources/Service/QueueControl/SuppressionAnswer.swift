@@ -44,7 +44,11 @@ package struct SuppressionsAnswer: Codable, Hashable, Sendable {
 
 /// The body of `POST /api/v1/suppressions`, which adds or replaces entries, and of its `/remove`, which reads only `address`.
 package struct SuppressionsRequest: Codable, Hashable, Sendable {
+    package enum CodingKeys: CodingKey { case suppressions, by, reason, until, dryRun }
+
     package struct Entry: Codable, Hashable, Sendable {
+        enum CodingKeys: CodingKey { case address, reason, cause, until, upstream, at }
+
         package var address: String
         package var reason: String?
         package var cause: String?

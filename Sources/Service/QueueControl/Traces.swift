@@ -1,4 +1,3 @@
-internal import HTTP
 internal import MailHistory
 internal import NodeServices
 package import Primitives
@@ -19,9 +18,8 @@ extension QueueService {
             traces.append(own)
         }
         guard reach == .cluster else { return (TraceAnswer.merged(traces), []) }
-        let request = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)")
-        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
-        traces += peers.decoded(as: TraceAnswer.self).map(\.answer)
+        let peers = await services.gather(Endpoints.trace[id.description], timeout: PeerTimeout.listing)
+        traces += peers.responses.map(\.answer)
         var all = TraceAnswer.merged(traces)
         // Add this node's copy of all notes, because the node that recorded a report may be gone.
         all?.add(notes, showsWholeLinks: showsWholeLinks)
@@ -35,9 +33,8 @@ extension QueueService {
         let own = await services.queue.dialogues(of: MessageID(id)).map { DialogueAnswer.Transaction($0, node: me) }
         var answer = DialogueAnswer(id: id.description, transactions: own, silent: [])
         if reach == .cluster {
-            let question = HTTPRequest(method: "GET", path: "/api/v1/trace/\(id)/dialogue")
-            var peers = await services.askPeers(question, timeout: PeerTimeout.listing)
-            answer.transactions += peers.decoded(as: DialogueAnswer.self).flatMap(\.answer.transactions)
+            let peers = await services.gather(Endpoints.dialogue[id.description], timeout: PeerTimeout.listing)
+            answer.transactions += peers.responses.flatMap(\.answer.transactions)
             answer.silent = peers.silent
         }
         answer.transactions.sort { ($0.lines.last?.time ?? "") < ($1.lines.last?.time ?? "") }

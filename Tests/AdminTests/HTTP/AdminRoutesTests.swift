@@ -1,5 +1,6 @@
 import FoundationEssentials
 import HTTP
+import NodeServices
 import TestSupport
 import Testing
 
@@ -8,9 +9,9 @@ import Testing
 
 @Suite("The admin API's routes", .timeLimited)
 struct AdminRoutesTests {
-    private let routes = AdminAPI.routes.routes
+    private let routes = AdminAPI.routes.routes.map(\.endpoint)
 
-    private func names(where isIncluded: (HTTPRoute<AdminAPI>) -> Bool) -> Set<String> {
+    private func names(where isIncluded: (EndpointDescription) -> Bool) -> Set<String> {
         Set(routes.filter(isIncluded).map { "\($0.method) \($0.path)" })
     }
 
@@ -51,7 +52,7 @@ struct AdminRoutesTests {
     func reachable() throws {
         for route in routes {
             let request = HTTPRequest(method: route.method, path: "/api/v1/" + route.path)
-            #expect(try AdminAPI.routes.route(for: request, from: .peer).route.path == route.path)
+            #expect(try AdminAPI.routes.route(for: request, from: .peer).route.endpoint.path == route.path)
         }
     }
 

@@ -2,6 +2,7 @@ import Feedback
 import Foundation
 import HTTP
 import LoadGenerator
+import NodeServices
 import Sendmail
 import TestSupport
 import Testing
@@ -31,7 +32,7 @@ struct ReferenceTests {
 
     @Test("the route tables are up to date", arguments: ["http.md", "lists.md"])
     func routeTable(_ page: String) throws {
-        let rows = AdminAPI.routes.routes.compactMap { route -> [String]? in
+        let rows = AdminAPI.routes.routes.map(\.endpoint).compactMap { route -> [String]? in
             let isForLists = route.path.hasPrefix("lists") || route.path.hasPrefix("broadcasts")
             guard case .role(let role) = route.access, isForLists == (page == "lists.md") else { return nil }
             #expect(!route.summary.isEmpty, "\(route.path) has no summary")

@@ -78,13 +78,13 @@ private func restore(_ arguments: Arguments) async throws -> Int32 {
     var request = RestoreRequest(backup.manifest)
     (request.merge, request.dryRun) = (arguments.has("merge"), arguments.has("dry-run"))
     (request.by, request.reason) = (invoker, arguments.text("reason"))
-    let start: RestoreStart = try client.post("/api/v1/restore", request)
+    let start = try client.call(Endpoints.beginRestore, request)
     var result = RestoreResult(file: path, dryRun: start.dryRun, repeated: start.repeated, manifest: backup.manifest)
     if !start.dryRun {
         try explaining("the restore is unfinished; to complete it, run the command again") {
             var run = RestoreRun(backup, client)
             try run.run()
-            let _: DoneAnswer = try client.post("/api/v1/restore/finish", request)
+            _ = try client.call(Endpoints.finishRestore, request)
             (result.counts, result.failed) = (run.counts, run.failed)
         }
     }

@@ -2,6 +2,7 @@ internal import AdminTypes
 internal import Backup
 internal import FoundationEssentials
 internal import MailHistory
+internal import NodeServices
 internal import Primitives
 
 /// Copies a cluster's data into a backup, a page at a time, through one node's admin API.
@@ -23,7 +24,7 @@ struct BackupRun {
         self.client = client
         self.file = file
         self.request = request
-        let start: BackupStart = try client.post("/api/v1/backup", request)
+        let start = try client.call(Endpoints.beginBackup, request)
         (manifest, queueEnd) = (start.manifest, start.queueEnd)
     }
 
@@ -54,10 +55,8 @@ struct BackupRun {
     }
 
     private func bytes(_ part: String, of node: String?, _ query: [String: String]) throws -> [UInt8] {
-        var query = query
-        query["node"] = node
-        let items = query.map { "\($0.key)=\(encoded($0.value))" }.joined(separator: "&")
-        return try repeatingAfterTimeout { try client.ask("GET", "/api/v1/backup/\(part)?\(items)") }
+        let endpoint = Endpoints.backupPart[part].query(query.map { ($0, $1) }).query("node", node)
+        return try repeatingAfterTimeout { try client.bytes(from: endpoint) }
     }
 
     /// Saves the items as one part, or as several parts if they are too large for one.
@@ -185,14 +184,15 @@ struct BackupRun {
     }
 
     private mutating func saveAudit() throws {
-        var before = ""
+        var before: String?
         while true {
-            let page: AuditAnswer = try client.get("/api/v1/audit?limit=\(BackupRun.auditEntriesPerPart)\(before)")
+            let page = try client.call(
+                Endpoints.audit.query("limit", "\(BackupRun.auditEntriesPerPart)").query("before", before))
             try note(gaps: page.silent.filter(manifest.nodes.contains).map { "\($0) did not send its audit log" })
             guard let last = page.entries.last else { return }
             try save(.audit, page.entries)
             manifest.contents.auditEntries += page.entries.count
-            before = "&before=\(last.id)"
+            before = last.id
         }
     }
 }

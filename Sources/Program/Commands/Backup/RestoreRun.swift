@@ -2,6 +2,7 @@ internal import Backup
 internal import FoundationEssentials
 internal import MailHistory
 internal import Node
+internal import NodeServices
 internal import Primitives
 
 /// Sends the parts of a backup to one node.
@@ -46,7 +47,7 @@ struct RestoreRun {
         guard !crashes.isEmpty else { return }
         let request = RestorePartRequest(
             backup: file.manifest.id, kind: .records, day: part.day, body: Data(try JSONText.bytes(crashes)))
-        let _: RestorePartAnswer = try repeatingAfterTimeout { try client.post("/api/v1/restore/parts", request) }
+        let _: RestorePartAnswer = try repeatingAfterTimeout { try client.call(Endpoints.restorePart, request) }
     }
 
     private mutating func restore(_ part: BackupFile.Part) throws {
@@ -62,7 +63,7 @@ struct RestoreRun {
             request.body = Data()
         }
         if part.kind == .totals { request.lacksRows = daysLackingRows.contains(part.day) }
-        let answer: RestorePartAnswer = try repeatingAfterTimeout { try client.post("/api/v1/restore/parts", request) }
+        let answer: RestorePartAnswer = try repeatingAfterTimeout { try client.call(Endpoints.restorePart, request) }
         counts.add(answer.counts)
         if answer.counts.skippedRows > 0 { daysLackingRows.insert(part.day) }
         for message in request.messages ?? [] {

@@ -1,4 +1,5 @@
 internal import Alerts
+internal import NodeServices
 
 let alertCommands = [
     CommandSpec(
@@ -18,23 +19,22 @@ let alertCommands = [
     CommandSpec(
         ["alert", "list"], "lists the alert channels", options: AdminClient.options, examples: ["baton alert list"],
         run: list),
-    action("test", "sends a sample alert to a channel"),
-    action("remove", "removes an alert channel"),
+    action("test", Endpoints.testAlert, "sends a sample alert to a channel"),
+    action("remove", Endpoints.removeAlert, "removes an alert channel"),
 ]
 
 private func add(_ arguments: Arguments) async throws -> Int32 {
-    struct Request: Encodable {
-        let name, url, format, from, severity: String?
-        let to: [String]
-        let allowPrivate: Bool
-        let by = invoker
-    }
-    let request = Request(
-        name: try arguments.plain(1...1, "one name")[0], url: arguments.text("url"), format: arguments.text("format"),
-        from: arguments.text("from"), severity: arguments.text("severity"), to: arguments.texts("to"),
-        allowPrivate: arguments.has("allow-private"))
+    var request = AlertRequest()
+    request.name = try arguments.plain(1...1, "one name")[0]
+    request.url = arguments.text("url")
+    request.format = arguments.text("format")
+    request.from = arguments.text("from")
+    request.severity = arguments.text("severity")
+    request.to = arguments.texts("to")
+    request.allowPrivate = arguments.has("allow-private")
+    request.by = invoker
     guard arguments.has("url") != arguments.has("to") else { throw UsageError("expected either --url or --to") }
-    try AdminClient(arguments).report("/api/v1/alerts", posting: request, arguments) { (answer: AddedAlertAnswer) in
+    try AdminClient(arguments).report(Endpoints.addAlert, posting: request, arguments) { answer in
         Output.line(printable(answer.text) + (answer.secret.map { "\nsigning secret: \($0)" } ?? ""))
     }
     return 0
@@ -42,7 +42,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    return try AdminClient(arguments).show("/api/v1/alerts", arguments) { (answer: AlertsAnswer) in
+    return try AdminClient(arguments).show(Endpoints.alerts, arguments) { answer in
         var table = TextTable([("NAME", .left), ("FORMAT", .left), ("SEVERITY", .left), ("TARGET", .left)])
         for one in answer.channels { table.add([one.name, one.format, one.severity, one.target]) }
         Output.write(
@@ -50,12 +50,12 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func action(_ verb: String, _ summary: String) -> CommandSpec {
+private func action(_ verb: String, _ endpoint: Endpoint<Attribution, DoneAnswer>, _ summary: String) -> CommandSpec {
     CommandSpec(
         ["alert", verb], summary, arguments: "NAME", options: AdminClient.options,
         examples: ["baton alert \(verb) chat"]
     ) { arguments in
         let name = try arguments.plain(1...1, "one name")[0]
-        return try AdminClient(arguments).perform("/api/v1/alerts/\(encoded(name))/\(verb)", ["by": invoker], arguments)
+        return try AdminClient(arguments).perform(endpoint[name], Attribution(by: invoker), arguments)
     }
 }

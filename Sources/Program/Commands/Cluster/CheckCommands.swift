@@ -3,6 +3,7 @@ internal import ClusterStatus
 internal import Configuration
 internal import EventLoop
 internal import Glibc
+internal import NodeServices
 internal import Primitives
 internal import Relay
 
@@ -42,7 +43,7 @@ private func check(_ arguments: Arguments) async throws -> Int32 {
     if let critical = try arguments.duration("critical") { limits.queueCritical = critical.inSeconds }
     let status: StatusAnswer
     do {
-        status = try AdminClient(arguments).get("/api/v1/status")
+        status = try AdminClient(arguments).call(Endpoints.status)
     } catch let failure as CommandFailure where format == "nagios" && failure.code == 3 {
         Output.line("BATON CRITICAL - \(failure.text)")
         return 2
@@ -137,7 +138,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
         var isSilent = false
         let asked = Clock.instant()
         do {
-            let status: StatusAnswer = try client.get("/api/v1/status")
+            let status = try client.call(Endpoints.status)
             guard let missing = goal.missing(status) else {
                 return try told(arguments, reached: true, "\(name): \(status.summary)", since: began)
             }
@@ -165,7 +166,7 @@ private func told(_ arguments: Arguments, reached: Bool, _ text: String, since: 
 
 private func doctor(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    let answer: ExaminationAnswer = try AdminClient(arguments).report("/api/v1/examination", arguments) {
+    let answer = try AdminClient(arguments).report(Endpoints.examination, arguments) {
         Output.write(DoctorText.text($0))
     }
     return answer.lines.contains { $0.result == .fail } ? 1 : 0

@@ -1,6 +1,7 @@
 internal import AdminTypes
 internal import FoundationEssentials
 internal import Glibc
+internal import NodeServices
 internal import Primitives
 
 let clusterCommands = [
@@ -26,7 +27,7 @@ let clusterCommands = [
 
 private func nodes(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    let answer: NodesAnswer = try AdminClient(arguments).report("/api/v1/nodes", arguments) {
+    let answer = try AdminClient(arguments).report(Endpoints.nodes, arguments) {
         Output.write(NodesText.table($0))
     }
     return answer.nodes.allSatisfy { $0.alive && $0.state != "no answer" } ? 0 : 1
@@ -34,7 +35,7 @@ private func nodes(_ arguments: Arguments) async throws -> Int32 {
 
 private func leases(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    let answer: LeasesAnswer = try AdminClient(arguments).report("/api/v1/leases", arguments) {
+    let answer = try AdminClient(arguments).report(Endpoints.leases, arguments) {
         Output.write(JournalsText.leases($0) + silence($0.silent))
     }
     return answer.leases.contains { $0.owner == nil && $0.unfinished > 0 } ? 1 : 0
@@ -43,7 +44,7 @@ private func leases(_ arguments: Arguments) async throws -> Int32 {
 private func journals(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let client = try AdminClient(arguments)
-    var answer: JournalsAnswer = try client.get("/api/v1/journals")
+    var answer = try client.call(Endpoints.journals)
     let wanted = answer.wanted
     let lacking = answer.journals.filter { journal in
         journal.copies.count { $0.alive && !$0.lost } < max(wanted, journal.copies.count)
@@ -59,12 +60,12 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     let client = try AdminClient(arguments)
-    let path = "/api/v1/events?limit=\(limit)"
+    let endpoint = Endpoints.clusterEvents.query("limit", "\(limit)")
     guard arguments.has("follow") else {
-        try client.report(path, arguments, text: show)
+        try client.report(endpoint, arguments, text: show)
         return 0
     }
-    var answer: EventsAnswer = try client.get(path)
+    var answer = try client.call(endpoint)
     while true {
         if arguments.has("json") {
             for event in answer.events { Output.write(try JSONText.bytes(event)) }
@@ -73,7 +74,7 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
         }
         guard Output.staysOpen(forMilliseconds: 500) else { return 0 }
         do {
-            answer = try client.get("/api/v1/events?after=\(encoded(answer.cursor))")
+            answer = try client.call(Endpoints.clusterEvents.query("after", answer.cursor))
         } catch let failure as CommandFailure where failure.code == 3 {
             // The node may be restarting, so keep following. A restart resets its events.
             Output.error(failure.text)

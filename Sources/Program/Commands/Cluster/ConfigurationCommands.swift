@@ -1,6 +1,7 @@
 internal import AdminTypes
 internal import Configuration
 internal import FoundationEssentials
+internal import NodeServices
 internal import Platform
 internal import Primitives
 
@@ -33,9 +34,9 @@ private func reload(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let client = try AdminClient(arguments, invalidConfiguration: 1).patient
     if arguments.has("all") {
-        return try finish(client.post("/api/v1/config/reload", ConfigurationRequest(by: invoker)), arguments)
+        return try finish(client.call(Endpoints.reloadAll, ConfigurationRequest(by: invoker)), arguments)
     }
-    return try client.show("/api/v1/reload", posting: [String: String](), arguments) { (answer: ReloadAnswer) in
+    return try client.show(Endpoints.reload, posting: Attribution(), arguments) { answer in
         let (changed, restart) = (answer.changed.joined(separator: ", "), answer.restart.joined(separator: ", "))
         Output.line(changed.isEmpty ? "reloaded; no setting changed" : "changed: \(changed)")
         if !restart.isEmpty { Output.line("takes effect at the next start: \(restart)") }
@@ -61,17 +62,18 @@ private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments
     guard arguments.text("node") == nil else {
         throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
     }
-    let (client, path) = (try AdminClient(arguments, invalidConfiguration: 1).patient, "/api/v1/config/\(verb)")
+    let client = try AdminClient(arguments, invalidConfiguration: 1).patient
+    let endpoint = verb == "apply" ? Endpoints.applyConfiguration : Endpoints.rollBackConfiguration
     let asks = !arguments.has("yes") && !arguments.has("dry-run")
     if asks { try requireTerminal() }
     var request = request
     (request.by, request.reason, request.dryRun) = (invoker, arguments.text("reason"), asks || arguments.has("dry-run"))
-    let answer: ConfigurationAnswer = try client.post(path, request)
+    let answer = try client.call(endpoint, request)
     guard asks, !answer.isInvalid else { return try finish(answer, arguments) }
     for line in differences(answer) + states(answer) { Output.error(line) }
     guard Output.confirmChange("write and reload the configuration?") else { return 1 }
     request.dryRun = false
-    return try finish(client.post(path, request), arguments, showsDifference: false)
+    return try finish(client.call(endpoint, request), arguments, showsDifference: false)
 }
 
 private func finish(_ answer: ConfigurationAnswer, _ arguments: Arguments, showsDifference: Bool = true) throws -> Int32

@@ -46,28 +46,26 @@ let maintenanceCommands = [
 private func subject(_ arguments: Arguments, _ client: AdminClient) throws -> String {
     let names = try arguments.plain(0...1, "the name of one node")
     if let name = names.first { return name }
-    return (try client.get("/api/v1/status?scope=local", as: StatusAnswer.self)).from
+    return (try client.call(Endpoints.status.query("scope", "local"))).from
 }
 
 private func drain(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.duration("timeout")
     let client = try AdminClient(arguments)
     let node = try subject(arguments, client)
-    let path = "/api/v1/nodes/\(encoded(node))/drain"
     if arguments.has("check") {
-        let check: DrainCheckAnswer = try client.report(path, arguments) { Output.write(DrainText.check($0)) }
+        let check = try client.report(Endpoints.drainCheck[node], arguments) { Output.write(DrainText.check($0)) }
         return check.safe ? 0 : 1
     }
-    let check: DrainCheckAnswer = try client.get(path)
+    let check = try client.call(Endpoints.drainCheck[node])
     if !check.safe, !check.drained, !arguments.has("yes") { Output.error(DrainText.check(check)) }
     if check.needsConfirmation ?? !check.safe, !check.drained, !arguments.has("yes") {
         guard isatty(STDIN_FILENO) == 1, Output.confirm("drain \(node) anyway?") else {
             throw CommandFailure("nothing was done; to drain \(node) anyway, add --yes")
         }
     }
-    var request = CommandBody(by: invoker, reason: arguments.text("reason"))
-    request.timeout = arguments.text("timeout")
-    _ = try client.perform(path, request, arguments)
+    let request = DrainRequest(timeout: arguments.text("timeout"), by: invoker, reason: arguments.text("reason"))
+    _ = try client.perform(Endpoints.drainNode[node], request, arguments)
     guard !arguments.has("no-wait") else { return 0 }
     return try follow(node, client, isQuiet: arguments.has("json"))
 }
@@ -76,7 +74,7 @@ private func drain(_ arguments: Arguments) async throws -> Int32 {
 private func follow(_ node: String, _ client: AdminClient, isQuiet: Bool) throws -> Int32 {
     var (last, wasRequested) = ("", false)
     while true {
-        let check: DrainCheckAnswer = try client.get("/api/v1/nodes/\(encoded(node))/drain")
+        let check = try client.call(Endpoints.drainCheck[node])
         if wasRequested, !check.drained { throw CommandFailure("\(node) was resumed before its drain had finished") }
         wasRequested = check.drained
         // Print only when this state changes, not for the counters, which change constantly.
@@ -129,7 +127,8 @@ enum DrainText {
 private func resume(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     let node = try subject(arguments, client)
-    return try command(client, "/api/v1/nodes/\(encoded(node))/resume", arguments)
+    let request = Attribution(by: invoker, reason: arguments.text("reason"))
+    return try command(client, Endpoints.resumeNode[node], request, arguments)
 }
 
 private func confirm(_ question: String, _ arguments: Arguments) throws {
@@ -144,7 +143,7 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     try confirm("remove \(listed(names)) permanently?", arguments)
     for (index, name) in names.enumerated() {
-        var body = CommandBody(by: invoker, reason: arguments.text("reason"))
+        var body = NodeRemovalRequest(by: invoker, reason: arguments.text("reason"))
         body.with = Array(names[(index + 1)...])
         do {
             try remove(name, body, client, until: deadline, isQuiet: arguments.has("json"))
@@ -159,12 +158,14 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
 }
 
 /// Repeats the request and shows its progress, until the node is forgotten.
-private func remove(_ name: String, _ body: CommandBody, _ client: AdminClient, until deadline: Instant, isQuiet: Bool)
+private func remove(
+    _ name: String, _ body: NodeRemovalRequest, _ client: AdminClient, until deadline: Instant, isQuiet: Bool
+)
     throws
 {
     var last = ""
     while true {
-        let step: DoneAnswer = try client.post("/api/v1/nodes/\(encoded(name))/remove", body)
+        let step = try client.call(Endpoints.removeNode[name], body)
         if step.text != last, !isQuiet { Output.line(step.text) }
         if step.done { return }
         last = step.text
@@ -172,7 +173,7 @@ private func remove(_ name: String, _ body: CommandBody, _ client: AdminClient, 
             throw CommandFailure("timed out (\(last)); run the command again, or keep the node: baton resume \(name)")
         }
         usleep(500_000)
-        let check: DrainCheckAnswer = try client.get("/api/v1/nodes/\(encoded(name))/drain")
+        let check = try client.call(Endpoints.drainCheck[name])
         guard check.drained else { throw CommandFailure("\(name) was resumed, and stays in the cluster") }
     }
 }
@@ -181,19 +182,22 @@ private func forget(_ arguments: Arguments) async throws -> Int32 {
     let node = try arguments.plain(1...1, "the name of one node")[0]
     let client = try AdminClient(arguments)
     try confirm("remove \(node) permanently, and lose any mail that is only on its disk?", arguments)
-    return try command(client, "/api/v1/nodes/\(encoded(node))/forget", arguments)
+    let request = ForgetRequest(
+        acceptLoss: arguments.has("accept-loss") ? true : nil, by: invoker, reason: arguments.text("reason"))
+    return try command(client, Endpoints.forgetNode[node], request, arguments)
 }
 
 private func finalize(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
-    guard let text = try arguments.plain(0...1, "a version").first else { return try tellVersion(client, arguments) }
+    guard let text = try arguments.plain(0...1, "a version").first else { return try showVersion(client, arguments) }
     guard let version = Int(text), version > 0 else { throw UsageError("expected a version such as 3, got \(text)") }
     try confirm("switch to version \(version)? Older binaries will no longer start on this data", arguments)
-    return try command(client, "/api/v1/cluster/finalize", arguments, version: version)
+    let request = FinalizeRequest(version: version, by: invoker, reason: arguments.text("reason"))
+    return try command(client, Endpoints.finalize, request, arguments)
 }
 
-private func tellVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
-    let status: StatusAnswer = try client.get("/api/v1/status")
+private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
+    let status = try client.call(Endpoints.status)
     guard let version = status.version else {
         throw CommandFailure("\(status.from) is too old to report its cluster version; upgrade it or ask another node")
     }
@@ -221,12 +225,10 @@ enum VersionText {
     }
 }
 
-private func command(
-    _ client: AdminClient, _ path: String, _ arguments: Arguments, version: Int? = nil
+private func command<Request: Encodable>(
+    _ client: AdminClient, _ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments
 ) throws -> Int32 {
-    var body = CommandBody(by: invoker, reason: arguments.text("reason"), version: version)
-    if arguments.has("accept-loss") { body.acceptLoss = true }
-    let answer: DoneAnswer = try client.report(path, posting: body, arguments) {
+    let answer = try client.report(endpoint, posting: body, arguments) {
         Output.write($0.text + "\n" + silence($0.silent))
     }
     return answer.done ? 0 : 1

@@ -1,5 +1,7 @@
+internal import AdminTypes
 internal import ClusterStatus
 internal import FoundationEssentials
+internal import NodeServices
 
 let statusCommands = [
     CommandSpec(
@@ -30,7 +32,7 @@ private func status(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func show(_ client: AdminClient, _ arguments: Arguments) throws -> Int32 {
-    let answer: StatusAnswer = try client.report("/api/v1/status", arguments) { Output.write(StatusText($0).text) }
+    let answer = try client.report(Endpoints.status, arguments) { Output.write(StatusText($0).text) }
     return answer.verdict == .healthy ? 0 : 1
 }
 

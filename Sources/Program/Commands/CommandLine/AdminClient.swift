@@ -31,43 +31,51 @@ struct AdminClient: Sendable {
 
     init(_ target: Target) { self.target = target }
 
-    func get<Answer: Decodable>(_ path: String, as type: Answer.Type = Answer.self) throws -> Answer {
-        try decode(try ask("GET", path))
-    }
-
-    func post<Answer: Decodable>(_ path: String, _ body: some Encodable, as type: Answer.Type = Answer.self) throws
-        -> Answer
+    func call<Request: Encodable, Response: Decodable>(_ endpoint: Endpoint<Request, Response>, _ body: Request? = nil)
+        throws -> Response
     {
-        try decode(try ask("POST", path, body: Array(try JSONEncoder().encode(body))))
+        try decode(bytes(from: endpoint, body))
     }
 
     /// Prints the response: unchanged with `--json`, otherwise through `text`. Returns the exit status 0.
-    func show<Answer: Decodable>(
-        _ path: String, posting body: (any Encodable)? = nil, _ arguments: Arguments, text: (Answer) throws -> Void
+    func show<Request: Encodable, Response: Decodable>(
+        _ endpoint: Endpoint<Request, Response>, posting body: Request? = nil, _ arguments: Arguments,
+        text: (Response) throws -> Void
     ) throws -> Int32 {
-        let bytes = try ask(path, posting: body)
+        let bytes = try bytes(from: endpoint, body)
         if arguments.has("json") { arguments.output(json: bytes) } else { try text(try decode(bytes)) }
         return 0
     }
 
     /// Like `show`, but decodes the response even with `--json`, and returns it for the exit status.
     @discardableResult
-    func report<Answer: Decodable>(
-        _ path: String, posting body: (any Encodable)? = nil, _ arguments: Arguments, text: (Answer) -> Void
-    ) throws -> Answer {
-        let bytes = try ask(path, posting: body)
-        let answer: Answer = try decode(bytes)
-        if arguments.has("json") { arguments.output(json: bytes) } else { text(answer) }
-        return answer
+    func report<Request: Encodable, Response: Decodable>(
+        _ endpoint: Endpoint<Request, Response>, posting body: Request? = nil, _ arguments: Arguments,
+        text: (Response) -> Void
+    ) throws -> Response {
+        let bytes = try bytes(from: endpoint, body)
+        let response: Response = try decode(bytes)
+        if arguments.has("json") { arguments.output(json: bytes) } else { text(response) }
+        return response
     }
 
     /// Posts a command and prints its outcome. Returns the exit status.
-    func perform(_ path: String, _ body: some Encodable, _ arguments: Arguments) throws -> Int32 {
-        try report(path, posting: body, arguments) { (answer: DoneAnswer) in Output.line(answer.text) }.done ? 0 : 1
+    func perform<Request: Encodable>(_ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments)
+        throws -> Int32
+    {
+        try report(endpoint, posting: body, arguments) { Output.line($0.text) }.done ? 0 : 1
     }
 
-    private func ask(_ path: String, posting body: (any Encodable)?) throws -> [UInt8] {
-        try body.map { try ask("POST", path, body: try JSONText.bytes($0)) } ?? ask("GET", path)
+    /// Calls an endpoint with a body that is already encoded.
+    func call<Request, Response: Decodable>(_ endpoint: Endpoint<Request, Response>, json: [UInt8]) throws -> Response {
+        try decode(send(endpoint.description.method, endpoint.relativeURL, body: json))
+    }
+
+    /// The response's body, not decoded.
+    func bytes<Request: Encodable, Response>(from endpoint: Endpoint<Request, Response>, _ body: Request? = nil) throws
+        -> [UInt8]
+    {
+        try send(endpoint.description.method, endpoint.relativeURL, body: body.map { try JSONText.bytes($0) } ?? [])
     }
 
     func decode<Answer: Decodable>(_ bytes: [UInt8]) throws -> Answer {
@@ -79,7 +87,9 @@ struct AdminClient: Sendable {
     }
 
     /// Returns the body of a 2xx response. Any other response is thrown with the node's error text.
-    func ask(_ method: String, _ path: String, body: [UInt8] = []) throws -> [UInt8] {
+    private func send(_ method: String, _ relativeURL: String, body: [UInt8]) throws -> [UInt8] {
+        let ensure = method == "POST" ? ensure : nil
+        let path = (ensure == nil ? Endpoints.prefix : Ensure.prefix) + relativeURL
         // Reject an empty path segment: the server would skip it, and match a different route.
         guard
             !path.prefix(while: { $0 != "?" }).split(separator: "/", omittingEmptySubsequences: false).dropFirst()
@@ -99,8 +109,6 @@ struct AdminClient: Sendable {
             client.unixSocket = socket
         case .remote(let url, let token, let caFile): (base, client.bearerToken, client.caFile) = (url, token, caFile)
         }
-        let ensure = method == "POST" ? ensure : nil
-        let path = ensure == nil ? path : Ensure.prefix + path.dropFirst("/api/v1/".count)
         let response: (status: Int, body: [UInt8])
         do throws(HTTPClient.Failure) {
             response = try client.send(to: base + path, body: method == "POST" ? body : nil)
@@ -141,12 +149,4 @@ struct AdminClient: Sendable {
         default: "no node answers at \(name): \(failure.text)"
         }
     }
-}
-
-/// Percent-encodes every character except the unreserved ones (RFC 3986 §2.3).
-func encoded(_ text: String) -> String { text.percentEncoded }
-
-/// Appends the parameters, if there are any, as a query.
-func url(_ path: String, _ query: [(String, String)]) -> String {
-    path + (query.isEmpty ? "" : "?" + query.map { "\($0)=\(encoded($1))" }.joined(separator: "&"))
 }

@@ -2,6 +2,7 @@ internal import AdminTypes
 internal import Configuration
 internal import DNS
 internal import EventLoop
+internal import NodeServices
 internal import Platform
 internal import Primitives
 internal import Relay
@@ -33,7 +34,7 @@ private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
         }
         settings.servers = [server]
     }
-    let sending: SendingAnswer = try AdminClient(arguments).get("/api/v1/sending?domain=\(encoded(domain))")
+    let sending = try AdminClient(arguments).call(Endpoints.sending.query("domain", domain))
     let answer = try await DNSResolver.temporary(settings) { resolver, _ in
         let worker = WorkThread("mta-sts")
         defer { worker.stop() }

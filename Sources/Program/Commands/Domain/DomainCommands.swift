@@ -1,5 +1,6 @@
 internal import Accounts
 internal import AdminTypes
+internal import NodeServices
 internal import Platform
 internal import Primitives
 internal import SMTP
@@ -30,19 +31,20 @@ let domainCommands = [
     CommandSpec(
         ["domain", "activate"], "signs with a new key without waiting for its DNS record", arguments: "DOMAIN",
         options: AdminClient.options, examples: ["baton domain activate example.com"],
-        run: { try change("activate", $0) }),
+        run: { try change(Endpoints.activateDomain, $0) }),
     CommandSpec(
         ["domain", "remove"], "deletes a domain's DKIM keys on all nodes", arguments: "DOMAIN",
-        options: AdminClient.options, examples: ["baton domain remove example.com"], run: { try change("remove", $0) }),
+        options: AdminClient.options, examples: ["baton domain remove example.com"],
+        run: { try change(Endpoints.removeDomain, $0) }),
 ]
 
 private func addDomain(_ arguments: Arguments) async throws -> Int32 {
     var request = try domainRequest(arguments)
     request.name = try arguments.plain(1...1, "one domain")[0]
     let client = try AdminClient(arguments)
-    return try client.show("/api/v1/domains", posting: request, arguments) { (domain: DomainsAnswer.Domain) in
+    return try client.show(Endpoints.addDomain, posting: request, arguments) { domain in
         printNewKey(of: domain)
-        let sending: SendingAnswer = try client.get("/api/v1/sending?scope=local&domain=\(encoded(domain.name))")
+        let sending = try client.call(Endpoints.sending.query("scope", "local").query("domain", domain.name))
         let terms = sending.nodes.flatMap(\.upstreams).map(\.spfTerms)
         var records = [ZoneRecord.monitoringPolicy(for: domain.name)]
         if !terms.isEmpty, !terms.contains([]) {
@@ -63,15 +65,16 @@ private func addDomain(_ arguments: Arguments) async throws -> Int32 {
 
 private func rotateDomain(_ arguments: Arguments) async throws -> Int32 {
     try AdminClient(arguments).show(
-        try path("rotate", arguments), posting: try domainRequest(arguments), arguments, text: printNewKey)
+        Endpoints.rotateDomain[domainName(arguments)], posting: try domainRequest(arguments), arguments,
+        text: printNewKey)
 }
 
-private func change(_ action: String, _ arguments: Arguments) throws -> Int32 {
-    try AdminClient(arguments).perform(try path(action, arguments), try domainRequest(arguments), arguments)
+private func change(_ endpoint: Endpoint<Attribution, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {
+    try AdminClient(arguments).perform(endpoint[domainName(arguments)], Attribution(by: invoker), arguments)
 }
 
-private func path(_ action: String, _ arguments: Arguments) throws -> String {
-    "/api/v1/domains/\(encoded(try arguments.plain(1...1, "one domain")[0]))/\(action)"
+private func domainName(_ arguments: Arguments) throws -> String {
+    try arguments.plain(1...1, "one domain")[0]
 }
 
 private func domainRequest(_ arguments: Arguments) throws -> DomainRequest {
@@ -104,7 +107,7 @@ private func printRecord(of key: DomainsAnswer.Key) {
 
 private func listDomains(_ arguments: Arguments) async throws -> Int32 {
     let name = try arguments.plain(0...1, "at most one domain").first
-    var answer: DomainsAnswer = try AdminClient(arguments).get("/api/v1/domains")
+    var answer = try AdminClient(arguments).call(Endpoints.domains)
     if let name {
         answer.domains.removeAll { $0.name != asciiDomain(name) }
         guard !answer.domains.isEmpty else { throw CommandFailure("\(name) has no key; see baton domain list") }

@@ -3,6 +3,7 @@ internal import Configuration
 internal import Events
 internal import Glibc
 internal import ListFiles
+internal import NodeServices
 internal import Primitives
 
 private typealias Entry = UnsubscribesAnswer.Entry
@@ -24,12 +25,12 @@ let unsubscribeCommands = [
         ["unsubscribes", "add"], "unsubscribes addresses from a list", arguments: "ADDRESS...",
         options: changeOptions + AdminClient.options,
         examples: ["baton unsubscribes add ann@example.net --user shop --list news"]
-    ) { try change("unsubscribes", $0) },
+    ) { try change(Endpoints.addUnsubscribes, "added", $0) },
     CommandSpec(
         ["unsubscribes", "remove"], "undoes unsubscribes", arguments: "ADDRESS...",
         options: changeOptions + AdminClient.options,
         examples: ["baton unsubscribes remove ann@example.net --user shop --list news"]
-    ) { try change("unsubscribes/remove", $0) },
+    ) { try change(Endpoints.removeUnsubscribes, "removed", $0) },
     CommandSpec(
         ["unsubscribes", "import"], "adds unsubscribes from a file", arguments: "FILE",
         options: changeOptions + [noQuestionsOption] + importFileOptions + AdminClient.options,
@@ -44,20 +45,24 @@ let unsubscribeCommands = [
 
 private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
     _ = try arguments.plain(0...0, "options such as --user shop")
-    let filters = query(arguments, ["user", "list", "match"].map { ($0, $0) }).dropFirst()
-    try forEachUnsubscribePage(AdminClient(arguments), filters: String(filters), first: first, visit)
+    let filters = arguments.parameters(["user", "list", "match"].map { ($0, $0) })
+    try forEachUnsubscribePage(AdminClient(arguments), filters: filters, first: first, visit)
 }
 
 /// - Parameter visit: Handles a page, and returns how many more entries to fetch.
-func forEachUnsubscribePage(_ client: AdminClient, filters: String, first: Int, _ visit: (UnsubscribesAnswer) -> Int)
+func forEachUnsubscribePage(
+    _ client: AdminClient, filters: [(String, String)], first: Int, _ visit: (UnsubscribesAnswer) -> Int
+)
     throws
 {
-    var (after, wanted) = ("", first)
+    var after: String?
+    var wanted = first
     while wanted > 0 {
-        let page: UnsubscribesAnswer = try client.get("/api/v1/unsubscribes?limit=\(wanted)\(after)&\(filters)")
+        let page = try client.call(
+            Endpoints.unsubscribes.query("limit", "\(wanted)").query("after", after).query(filters))
         wanted = visit(page)
         guard let next = page.next else { return }
-        after = "&after=" + encoded(next)
+        after = next
     }
 }
 
@@ -112,10 +117,13 @@ private struct Summary: Encodable {
     var leftOut: Int?
     var columns: [ImportFile.Mapping]?
 
-    mutating func send(_ rows: [(line: Int, entry: Entry)], to path: String, _ client: AdminClient) throws {
+    mutating func send(
+        _ rows: [(line: Int, entry: Entry)], to endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChange>,
+        _ client: AdminClient
+    ) throws {
         guard !rows.isEmpty else { return }
-        let change: UnsubscribesChange = try client.post(
-            "/api/v1/" + path, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: invoker))
+        let change = try client.call(
+            endpoint, UnsubscribesRequest(rows.map(\.entry), dryRun: dryRun, by: invoker))
         changed += change.changed
         unchanged += change.unchanged
         refused += change.refused.map { Refused(line: rows[$0.index].line, text: $0.text) }
@@ -134,7 +142,9 @@ private struct Summary: Encodable {
     }
 }
 
-private func change(_ path: String, _ arguments: Arguments) throws -> Int32 {
+private func change(
+    _ endpoint: Endpoint<UnsubscribesRequest, UnsubscribesChange>, _ outcome: String, _ arguments: Arguments
+) throws -> Int32 {
     let addresses = try arguments.plain(1...UnsubscribesRequest.maximumCount, "addresses")
     guard let user = arguments.text("user"), let list = arguments.text("list") else {
         throw UsageError("expected --user and --list; --list '*' stands for all lists of the user")
@@ -142,9 +152,9 @@ private func change(_ path: String, _ arguments: Arguments) throws -> Int32 {
     var summary = Summary(dryRun: arguments.has("dry-run"))
     let rows = addresses.enumerated().map { ($0 + 1, Entry(address: $1, user: user, list: list)) }
     let client = try AdminClient(arguments)
-    try summary.send(rows, to: path, client)
+    try summary.send(rows, to: endpoint, client)
     warnIfMisspelt(user: user, list: list, client)
-    return try summary.report(path.hasSuffix("remove") ? "removed" : "added", withLines: false, arguments)
+    return try summary.report(outcome, withLines: false, arguments)
 }
 
 /// Warns if there is no such contact list. That is not an error, because an application may use a list name in its requests without
@@ -161,9 +171,9 @@ private func warnIfMisspelt(user: String, list: String, _ client: AdminClient) {
     Output.error("warning: \(printable("\(user) has no contacts in \(list); \(hint)"))", level: .warning)
 }
 
-/// The cluster's contact lists; empty if the node runs an earlier version, which has no contact lists.
+/// The cluster's contact lists; empty if they cannot be read.
 private func contactLists(_ client: AdminClient) -> [ListAnswer] {
-    (try? client.get("/api/v1/lists", as: ListsAnswer.self))?.lists ?? []
+    (try? client.call(Endpoints.lists))?.lists ?? []
 }
 
 /// Fetches the subscribers of the lists that `--user` and `--list` select, but only if the file may withdraw their consent.
@@ -208,10 +218,10 @@ private func importTable(_ arguments: Arguments) async throws -> Int32 {
             origin: subscribers.isWithdrawal(row) ? "import" : row.origin)
         rows.append((row.line, entry))
         guard rows.count == UnsubscribesRequest.maximumCount else { return }
-        try summary.send(rows, to: "unsubscribes", client)
+        try summary.send(rows, to: Endpoints.addUnsubscribes, client)
         rows = []
     }
-    try summary.send(rows, to: "unsubscribes", client)
+    try summary.send(rows, to: Endpoints.addUnsubscribes, client)
     summary.leftOut = leftOut
     ImportFile.warn(ofSubscribers: leftOut)
     if !summary.refused.isEmpty {

@@ -27,7 +27,7 @@ let webhookCommands = [
         ["webhook", "test"], "sends a sample event to a webhook", arguments: "NAME",
         options: [OptionSpec("event", "delivered", "the type of the event")] + AdminClient.options,
         examples: ["baton webhook test shop --event bounced"]
-    ) { try act("test", $0) },
+    ) { try act(Endpoints.testWebhook, $0) },
     CommandSpec(
         ["webhook", "replay"], "sends past events to a webhook again", arguments: "NAME",
         options: [
@@ -37,18 +37,18 @@ let webhookCommands = [
         examples: ["baton webhook replay shop --since 2h"]
     ) { arguments in
         guard arguments.has("since") else { throw UsageError("--since is missing, such as --since 2h") }
-        return try act("replay", arguments)
+        return try act(Endpoints.replayWebhook, arguments)
     },
     CommandSpec(
         ["webhook", "remove"], "removes a webhook and its backlog", arguments: "NAME", options: AdminClient.options,
         examples: ["baton webhook remove shop"]
-    ) { try act("remove", $0) },
+    ) { try act(Endpoints.removeWebhook, $0) },
     CommandSpec(
         ["tracking", "rotate"], "starts a new key for tracking links", options: AdminClient.options,
         examples: ["baton tracking rotate"]
     ) { arguments in
         _ = try arguments.plain(0...0, "no arguments")
-        return try AdminClient(arguments).perform("/api/v1/tracking/rotate", WebhookAction(by: invoker), arguments)
+        return try AdminClient(arguments).perform(Endpoints.rotateTrackingKey, Attribution(by: invoker), arguments)
     },
 ]
 
@@ -66,7 +66,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("allow-private") { settings.allowPrivate = true }
     (settings.replace, settings.newSecret) = (arguments.has("replace"), arguments.has("new-secret"))
     if arguments.has("take-over") { settings.secret = try readSecret("existing secret") }
-    try AdminClient(arguments).report("/api/v1/webhooks", posting: settings, arguments) { (answer: WebhookAnswer) in
+    try AdminClient(arguments).report(Endpoints.addWebhook, posting: settings, arguments) { answer in
         if let secret = answer.secret { return Output.line(secret) }
         if answer.secretKept == true { return Output.error("\(name) keeps its secret", level: .info) }
         Output.error("this format has no signature: protect the endpoint with a user name and password in its URL")
@@ -76,7 +76,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    try AdminClient(arguments).report("/api/v1/webhooks", arguments, text: printWebhooks)
+    try AdminClient(arguments).report(Endpoints.webhooks, arguments, text: printWebhooks)
     return 0
 }
 
@@ -99,11 +99,11 @@ private func printWebhooks(_ answer: WebhooksAnswer) {
     Output.line((table.lines + notes).joined(separator: "\n"))
 }
 
-private func act(_ verb: String, _ arguments: Arguments) throws -> Int32 {
+private func act(_ endpoint: Endpoint<WebhookAction, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {
     let name = try arguments.plain(1...1, "one name")[0]
     var action = WebhookAction(by: invoker)
     (action.event, action.since, action.until) = (
         arguments.text("event"), arguments.text("since"), arguments.text("until")
     )
-    return try AdminClient(arguments).perform("/api/v1/webhooks/\(encoded(name))/\(verb)", action, arguments)
+    return try AdminClient(arguments).perform(endpoint[name], action, arguments)
 }

@@ -1,6 +1,7 @@
 internal import EventLoop
 internal import Glibc
 internal import History
+internal import NodeServices
 internal import Primitives
 
 let eraseCommand = CommandSpec(
@@ -21,7 +22,7 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
     let question = "permanently remove \(address) from the history of all nodes?"
     guard arguments.has("yes") || Output.confirmChange(question) else { return 1 }
     let request = EraseRequest(address, by: invoker, reason: arguments.text("reason"))
-    let bytes = try client.ask("POST", "/api/v1/mail/erase", body: try JSONText.bytes(request))
+    let bytes = try client.bytes(from: Endpoints.erase, request)
     var answer: EraseAnswer = try client.decode(bytes)
     let isJSON = arguments.has("json")
     if !isJSON {
@@ -57,7 +58,7 @@ private func follow(
     let end = Clock.instant() + timeout
     var last: [ErasureAnswer.Node] = []
     while true {
-        let waiting = try client.get("/api/v1/mail/erasures/\(encoded(id))", as: ErasureAnswer.self).waitingFor
+        let waiting = try client.call(Endpoints.erasureProgress[id]).waitingFor
         guard !waiting.isEmpty, Clock.instant() < end else { return waiting }
         if waiting != last, !isQuiet { Output.line("waiting for \(words(waiting))") }
         last = waiting

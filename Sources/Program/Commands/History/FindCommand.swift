@@ -1,6 +1,7 @@
 internal import Accounts
 internal import Glibc
 internal import History
+internal import NodeServices
 internal import Primitives
 
 let findCommands = [
@@ -34,26 +35,20 @@ let findCommands = [
     eraseCommand,
 ]
 
-/// Builds a query string from the options that were given; `names` maps options to parameters.
-func query(_ arguments: Arguments, _ names: [(option: String, name: String)]) -> String {
-    url("", arguments.parameters(names))
-}
-
 private func find(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "options such as --to ann@example.net")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
-    var path = query(
-        arguments,
+    var query = arguments.parameters(
         ["to", "from", "subject", "user", "upstream", "state", "reply", "late", "since", "until", "limit"].map {
             ($0, $0)
         }
             + [("message-id", "messageId"), ("queue-id", "queueId"), ("tag", "tag")])
     for flag in ["complained", "uncertain"] where arguments.has(flag) {
-        path += (path.isEmpty ? "?" : "&") + "\(flag)=1"
+        query.append((flag, "1"))
     }
-    return try client.show("/api/v1/mail" + path, arguments) { (found: FoundMail) in
+    return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
         if arguments.text("state") == "refused" {
             return Output.write(arguments.has("csv") ? refusals.csv : found.refusedText)

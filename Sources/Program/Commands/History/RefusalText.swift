@@ -1,15 +1,8 @@
-internal import Accounts
 internal import History
 internal import Primitives
 internal import Submission
 
-/// The response of `GET /api/v1/mail`.
-struct FoundMail: Decodable {
-    let accepted: FindAnswer
-    let refusals: RefusalAnswer
-
-    init(from decoder: any Decoder) throws { (accepted, refusals) = try (.init(from: decoder), .init(from: decoder)) }
-
+extension WithRefusals<FindAnswer> {
     var text: String {
         guard refusals.refused != nil else { return FindText.text(accepted) + refusals.rowsText }
         return accepted.mail.isEmpty

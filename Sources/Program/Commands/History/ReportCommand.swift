@@ -1,6 +1,6 @@
-internal import Accounts
 internal import Glibc
 internal import History
+internal import NodeServices
 internal import Primitives
 
 let reportCommands = [
@@ -31,16 +31,16 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
-    var path = query(
-        arguments,
+    let filters = arguments.parameters(
         [
             ("since", "since"), ("until", "until"), ("at", "provider"), ("upstream", "upstream"), ("user", "user"),
             ("tag", "tag"),
         ])
-    path += "\(path.isEmpty ? "?" : "&")by=\(encoded(arguments.text("by") ?? "provider"))"
-    if arguments.has("compare") { path += "&compare=1" }
-    let bytes = try client.ask("GET", "/api/v1/report" + path)
-    let answer: ReportAnswer = try client.decode(bytes)
+    let endpoint = Endpoints.report.query(filters).query("by", arguments.text("by") ?? "provider")
+        .query("compare", arguments.has("compare") ? "1" : nil)
+    let bytes = try client.bytes(from: endpoint)
+    let report: WithRefusals<ReportAnswer> = try client.decode(bytes)
+    let answer = report.accepted
     if let file = arguments.text("picture") {
         guard FileContent.write(Array(ReportPicture(answer).svg.utf8), to: file) else {
             throw CommandFailure("--picture: cannot write \(file): \(String(cString: strerror(errno)))")
@@ -55,7 +55,7 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
         Output.write(arguments.has("csv") ? ReportText.csv(answer) : ReportText.text(answer, limit: limit))
     }
     if !arguments.has("json"), !arguments.has("csv") {
-        Output.write(try (client.decode(bytes) as RefusalAnswer).totalsText(limit: limit))
+        Output.write(report.refusals.totalsText(limit: limit))
     }
     return 0
 }

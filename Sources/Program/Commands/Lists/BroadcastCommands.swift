@@ -2,6 +2,7 @@ internal import Campaigns
 internal import CommandSupport
 internal import EventLoop
 internal import Glibc
+internal import NodeServices
 internal import Primitives
 
 private let waitOption = OptionSpec("wait", nil, "shows the progress until every message has been tried")
@@ -39,8 +40,8 @@ let broadcastCommands = [
         examples: ["baton broadcast list"]
     ) { arguments in
         _ = try (arguments.plain(0...0, "no arguments"), arguments.integer("limit", in: 1...10_000))
-        let path = "/api/v1/broadcasts" + query(arguments, [("key", "key"), ("limit", "limit")])
-        return try AdminClient(arguments).show(path, arguments) { Output.line(BroadcastText.table($0)) }
+        let endpoint = Endpoints.broadcasts.query(arguments.parameters([("key", "key"), ("limit", "limit")]))
+        return try AdminClient(arguments).show(endpoint, arguments) { Output.line(BroadcastText.table($0)) }
     },
     CommandSpec(
         ["broadcast", "show"], "shows the progress of a broadcast, by default the latest", arguments: "[ID]",
@@ -48,13 +49,13 @@ let broadcastCommands = [
         examples: ["baton broadcast show \(exampleID) --wait"]
     ) { arguments in
         let client = try AdminClient(arguments)
-        return try show(client.get(pathOrLatest(arguments)), client, arguments)
+        return try show(client.call(Endpoints.broadcast[idOrLatest(arguments)]), client, arguments)
     },
     CommandSpec(
         ["broadcast", "report"], "shows the results of a broadcast, by default the latest", arguments: "[ID]",
         options: AdminClient.options, examples: ["baton broadcast report \(exampleID)"]
     ) { arguments in
-        try AdminClient(arguments).show(pathOrLatest(arguments) + "/report", arguments) { (report: BroadcastReport) in
+        try AdminClient(arguments).show(Endpoints.broadcastReport[idOrLatest(arguments)], arguments) { report in
             BroadcastText.warn(report.broadcast.warnings)
             Output.line(BroadcastText.report(report))
         }
@@ -63,48 +64,54 @@ let broadcastCommands = [
         ["broadcast", "export"], "prints who got, opened or clicked a broadcast, as CSV", arguments: "[ID]",
         options: AdminClient.options.filter { $0.name != "json" },
         examples: ["baton broadcast export \(exampleID) > results.csv"], run: export),
-    control("pause", "stops a broadcast and its queued messages until it is resumed"),
-    control("resume", "continues a paused broadcast"),
-    control("cancel", "ends a broadcast permanently, and drops its queued messages"),
+    control("pause", Endpoints.pauseBroadcast, "stops a broadcast and its queued messages until it is resumed"),
+    control("resume", Endpoints.resumeBroadcast, "continues a paused broadcast"),
+    control("cancel", Endpoints.cancelBroadcast, "ends a broadcast permanently, and drops its queued messages"),
 ]
 
 private let exampleID = "01KDG5W1QZ3N8B7X2M4C6V9T0R"
 
-private func path(_ arguments: Arguments) throws -> String {
-    "/api/v1/broadcasts/" + encoded(try arguments.plain(1...1, "the broadcast's id (see baton broadcast list)")[0])
+private func broadcastID(_ arguments: Arguments) throws -> String {
+    try arguments.plain(1...1, "the broadcast's id (see baton broadcast list)")[0]
 }
 
-private func pathOrLatest(_ arguments: Arguments) throws -> String {
-    guard arguments.plain.isEmpty else { return try path(arguments) }
-    let answer: BroadcastsAnswer = try AdminClient(arguments).get("/api/v1/broadcasts?limit=1")
+private func idOrLatest(_ arguments: Arguments) throws -> String {
+    guard arguments.plain.isEmpty else { return try broadcastID(arguments) }
+    let answer = try AdminClient(arguments).call(Endpoints.broadcasts.query("limit", "1"))
     guard let id = answer.broadcasts.first?.id else { throw CommandFailure("there are no broadcasts") }
-    return "/api/v1/broadcasts/" + id
+    return id
 }
 
-private func control(_ verb: String, _ summary: String) -> CommandSpec {
+private func control(_ verb: String, _ endpoint: Endpoint<BroadcastAction, BroadcastAnswer>, _ summary: String)
+    -> CommandSpec
+{
     CommandSpec(
         ["broadcast", verb], summary, arguments: "ID", options: AdminClient.options,
         examples: ["baton broadcast \(verb) \(exampleID)"]
     ) { arguments in
-        try AdminClient(arguments).show(path(arguments) + "/" + verb, posting: ["by": invoker], arguments) {
+        try AdminClient(arguments).show(
+            endpoint[broadcastID(arguments)], posting: BroadcastAction(by: invoker), arguments
+        ) {
             Output.line(BroadcastText.details($0))
         }
     }
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
-    let (client, path) = try (AdminClient(arguments), pathOrLatest(arguments))
-    let broadcast: BroadcastAnswer = try client.get(path)
-    var (next, lacking) = ("" as String?, broadcast.progress.queued)
+    let (client, id) = try (AdminClient(arguments), idOrLatest(arguments))
+    let broadcast = try client.call(Endpoints.broadcast[id])
+    var (next, lacking) = (Optional(Endpoints.broadcastRecipients[id]), broadcast.progress.queued)
     var text = "email,id,state,opened,clicked,unsubscribed,complained\n"
-    while let query = next {
-        let page: BroadcastRecipients = try client.get(path + "/recipients" + query)
+    while let endpoint = next {
+        let page = try client.call(endpoint)
         for one in page.recipients {
             let flags = [one.opened, one.clicked, one.unsubscribed, one.complained].map(\.description)
             text += ([one.email, one.id, one.state] + flags).map(CSV.field).joined(separator: ",") + "\n"
         }
         Output.export(Array(text.utf8))
-        (text, next, lacking) = ("", page.next.map { "?before=" + encoded($0) }, lacking - page.recipients.count)
+        (text, next, lacking) = (
+            "", page.next.map { Endpoints.broadcastRecipients[id].query("before", $0) }, lacking - page.recipients.count
+        )
     }
     if lacking > 0 {
         BroadcastText.warn([
@@ -122,7 +129,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
             throw UsageError("--test sends mail, so it cannot be combined with --dry-run")
         }
         request.to = arguments.texts("test")
-        return try client.show("/api/v1/broadcasts/test", posting: request, arguments) { (test: BroadcastTest) in
+        return try client.show(Endpoints.testBroadcast, posting: BroadcastTestRequest(of: request), arguments) { test in
             BroadcastText.warn(test.warnings, missing: test.missing)
             for message in test.messages {
                 Output.line(
@@ -132,7 +139,7 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("dry-run") || !arguments.has("yes") {
         request.dryRun = true
-        var draft: BroadcastAnswer = try client.post("/api/v1/broadcasts", request)
+        var draft = try client.call(Endpoints.startBroadcast, request)
         BroadcastText.warn(draft.warnings, missing: draft.missing)
         if arguments.has("dry-run") {
             try arguments.output(draft) { Output.line("dry run: \(BroadcastText.plan(draft))") }
@@ -142,14 +149,14 @@ private func send(_ arguments: Arguments) async throws -> Int32 {
             Output.confirm("leave out the \(counted(count, "contact")) who left another list?")
         {
             request.excludeUnsubscribed = true
-            draft = try client.post("/api/v1/broadcasts", request)
+            draft = try client.call(Endpoints.startBroadcast, request)
         }
         guard try isConfirmed(BroadcastText.plan(draft) + "?", arguments) else { return 1 }
         (request.dryRun, request.expectedContacts, request.templateVersion) = (
             nil, draft.contacts, "\(draft.templateVersion)"
         )
     }
-    let started: BroadcastAnswer = try client.post("/api/v1/broadcasts", request)
+    let started = try client.call(Endpoints.startBroadcast, request)
     if arguments.has("yes") { BroadcastText.warn(started.warnings, missing: started.missing) }
     return try show(started, client, arguments)
 }
@@ -202,7 +209,7 @@ private func show(_ first: BroadcastAnswer, _ client: AdminClient, _ arguments: 
                 Output.progress(broadcast.progress.position, of: broadcast.contacts)
             }
             usleep(250_000)
-            broadcast = try client.get("/api/v1/broadcasts/\(first.id ?? "")")
+            broadcast = try client.call(Endpoints.broadcast[first.id ?? ""])
         }
         Output.progress(broadcast.progress.position, of: broadcast.progress.position)
     }

@@ -3,6 +3,7 @@ internal import Contacts
 internal import Events
 internal import Glibc
 internal import ListFiles
+internal import NodeServices
 internal import Platform
 internal import Primitives
 
@@ -26,20 +27,20 @@ private struct ListChange: Encodable {
 
     var additions: [(Int, String)] { [(added, "added"), (updated, "updated"), (unchanged, "unchanged")] }
 
-    /// - Parameter items: A JSON list, which becomes the request's member `field`.
-    func post(_ items: JSON, as field: String, to path: String, _ client: AdminClient) throws -> ContactsChange {
+    /// - Parameter contacts: A JSON list.
+    func post(_ contacts: JSON, to list: String, _ client: AdminClient) throws -> ContactsChange {
         let members: [(name: String, value: JSON)] = [
             ("key", key.map(JSON.text) ?? .absent), ("dryRun", .literal("\(dryRun)")), ("by", .text(invoker)),
-            (field, items),
+            ("contacts", contacts),
         ]
-        return try client.decode(client.ask("POST", path, body: JSON.members(members).bytes))
+        return try client.call(Endpoints.addContacts[list], json: JSON.members(members).bytes)
     }
 
     /// Sends an empty dry run to learn the list's API key, whether the list exists, and whether the node supports `origin`.
-    func probe(_ path: String, _ client: AdminClient) throws -> (key: String, exists: Bool, hasOrigins: Bool) {
+    func probe(_ list: String, _ client: AdminClient) throws -> (key: String, exists: Bool, hasOrigins: Bool) {
         var request = self
         request.dryRun = true
-        let response = try request.post(.list([]), as: "contacts", to: path, client)
+        let response = try request.post(.list([]), to: list, client)
         return (response.key, !response.created, response.optedIn != nil)
     }
 
@@ -81,9 +82,9 @@ private struct ListChange: Encodable {
 
 func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.plain(2...2, "the list's name and a file")
-    let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
+    let (list, client) = (try listName(words[0]), try AdminClient(arguments))
     var change = ListChange(arguments)
-    let (key, exists, hasOrigins) = try change.probe(path, client)
+    let (key, exists, hasOrigins) = try change.probe(list, client)
     let file = try ImportFile(path: words[1], of: .contacts, arguments)
     var subscribers = Subscribers(readLike: file)
     if exists, file.states(.neverSubscribed) {
@@ -121,7 +122,7 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     change.unsubscribedElsewhere = others.count
     change.leftOut = isExcluding ? others.count : 0
     (change.key, change.refused) = (key, table.refused.map { .init(line: $0.line, text: $0.text) })
-    try await upload(table, to: path, client, &change)
+    try await upload(table, to: list, client, &change)
     let status = try change.report(
         words[0], counts: change.additions, withLines: true, arguments)
     if !arguments.has("json"), !table.attributes.isEmpty {
@@ -146,7 +147,7 @@ private func unsubscribedElsewhere(among table: ContactTable, list: String, key:
     -> Set<String>
 {
     var (elsewhere, here) = (Set<String>(), Set<String>())
-    try forEachUnsubscribePage(client, filters: "user=\(encoded(key))", first: 10_000) { page in
+    try forEachUnsubscribePage(client, filters: [("user", key)], first: 10_000) { page in
         for entry in page.unsubscribes where entry.origin != Consent.neverSubscribed.name {
             let id = Contact.id(of: entry.address, key: key)
             if entry.list == list || entry.list == MailingList.all { here.insert(id) } else { elsewhere.insert(id) }
@@ -157,7 +158,7 @@ private func unsubscribedElsewhere(among table: ContactTable, list: String, key:
 }
 
 /// Uploads the contacts in batches. Keeps several requests in flight, so that the node parses one while it stores another.
-private func upload(_ table: ContactTable, to path: String, _ client: AdminClient, _ total: inout ListChange)
+private func upload(_ table: ContactTable, to list: String, _ client: AdminClient, _ total: inout ListChange)
     async throws
 {
     let (threads, request) = ((0..<3).map { _ in WorkThread("import") }, total)
@@ -179,7 +180,7 @@ private func upload(_ table: ContactTable, to path: String, _ client: AdminClien
         while pending.count >= (mustWait ? 1 : threads.count) { try await finishOldest() }
         let result = Task {
             await threads[index % threads.count].run {
-                Result { try request.post(table.json(of: rows), as: "contacts", to: path, client) }
+                Result { try request.post(table.json(of: rows), to: list, client) }
             }
         }
         pending.append((rows, result))
@@ -197,10 +198,11 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
     }
     var change = ListChange(arguments)
     var contact = try ContactRequest(words[1], attributes)
-    let (path, client) = (try listPath(words[0], "/contacts"), try AdminClient(arguments))
-    let (_, exists, hasOrigins) = try change.probe(path, client)
+    let (list, client) = (try listName(words[0]), try AdminClient(arguments))
+    let (_, exists, hasOrigins) = try change.probe(list, client)
     if exists, contact.isRefusal {
-        let found: ContactsAnswer = try client.get(listPath(words[0], "/contacts", ["email": words[1]], arguments))
+        let found = try client.call(
+            Endpoints.contacts[listName(words[0])].query("email", words[1]).query("key", arguments.text("key")))
         var subscribers = Subscribers()
         for stored in found.contacts where stored.unsubscribed == nil {
             subscribers.add(stored.email, stored.attributes)
@@ -208,7 +210,7 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
         subscribers.markWithdrawal(&contact, origin: "operator")
     }
     let json = contact.json(withOrigin: hasOrigins)
-    change.add(try change.post(.list([json]), as: "contacts", to: path, client), lines: [1])
+    change.add(try change.post(.list([json]), to: list, client), lines: [1])
     return try change.report(
         words[0], counts: change.additions, withLines: false, arguments)
 }
@@ -217,9 +219,10 @@ func removeContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.plain(
         2...ContactsChange.maximumCount, "the list's name and addresses (baton list delete removes a list)")
     var change = ListChange(arguments)
-    let (path, client) = (try listPath(words[0], "/contacts/remove"), try AdminClient(arguments))
-    let emails = JSON.list(words.dropFirst().map(JSON.text))
-    change.add(try change.post(emails, as: "emails", to: path, client), lines: Array(1..<words.count))
+    let (list, client) = (try listName(words[0]), try AdminClient(arguments))
+    let request = ContactRemovalRequest(
+        emails: Array(words.dropFirst()), dryRun: change.dryRun, key: change.key, by: invoker)
+    change.add(try client.call(Endpoints.removeContacts[list], request), lines: Array(1..<words.count))
     let counts = [(change.removed, "removed"), (change.unchanged, "not on the list")]
     return try change.report(words[0], counts: counts, withLines: false, arguments)
 }

@@ -1,6 +1,7 @@
 internal import Campaigns
 internal import Glibc
 internal import ListFiles
+internal import NodeServices
 internal import Primitives
 
 let listKeyOption = OptionSpec("key", "NAME", "the list's API key, if the name alone is ambiguous")
@@ -39,7 +40,8 @@ let listCommands = [
     ) { arguments in
         let words = try arguments.plain(2...2, "the list's name and its title in quotes")
         return try AdminClient(arguments).perform(
-            listPath(words[0], "/title"), listRequest(["title": words[1]], arguments), arguments)
+            Endpoints.setListTitle[listName(words[0])],
+            ListTitleRequest(title: words[1], key: arguments.text("key"), by: invoker), arguments)
     },
     CommandSpec(
         ["list", "delete"], "deletes a list with its contacts and segments", arguments: "NAME",
@@ -47,31 +49,22 @@ let listCommands = [
         examples: ["baton list delete news"], run: delete),
 ]
 
-/// - Parameter parameters: The query, besides `key`.
-func listPath(_ name: String, _ rest: String = "", _ parameters: [String: String] = [:], _ arguments: Arguments? = nil)
-    throws(UsageError) -> String
-{
+/// Returns the name if it can be a segment of a path.
+func listName(_ name: String) throws(UsageError) -> String {
     guard !name.contains(bytes: "/"), name != ".", name != ".." else {
         throw UsageError("\(name) cannot be the name of a list; the name comes before the other arguments")
     }
-    let query = parameters.merging(arguments?.text("key").map { ["key": $0] } ?? [:]) { $1 }.map {
-        "\($0)=\(encoded($1))"
-    }
-    return "/api/v1/lists/\(encoded(name))\(rest)" + (query.isEmpty ? "" : "?" + query.sorted().joined(separator: "&"))
-}
-
-/// The body of a request that changes a list.
-func listRequest(_ members: [String: String] = [:], _ arguments: Arguments) -> [String: String] {
-    members.merging(["by": invoker].merging(arguments.text("key").map { ["key": $0] } ?? [:]) { $1 }) { $1 }
+    return name
 }
 
 private func delete(_ arguments: Arguments) async throws -> Int32 {
     let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
     if !arguments.has("yes") {
-        let list: ListAnswer = try client.get(listPath(name, "", [:], arguments))
+        let list = try client.call(Endpoints.list[listName(name)].query("key", arguments.text("key")))
         guard try isConfirmed("delete \(name) with \(counted(list.contacts, "contact"))?", arguments) else { return 1 }
     }
-    return try client.perform(listPath(name, "/remove"), listRequest([:], arguments), arguments)
+    return try client.perform(
+        Endpoints.removeList[listName(name)], ListRemovalRequest(key: arguments.text("key"), by: invoker), arguments)
 }
 
 /// Asks on the terminal, unless `--yes` is given.
@@ -87,7 +80,8 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     let (words, client) = (try arguments.plain(0...2, "a list's name and an address"), try AdminClient(arguments))
     if words.count == 1 { return try previewSegment(nil, of: words[0], limit: 10, arguments) }
     guard words.isEmpty else {
-        let answer: ContactsAnswer = try client.get(listPath(words[0], "/contacts", ["email": words[1]], arguments))
+        let answer = try client.call(
+            Endpoints.contacts[listName(words[0])].query("email", words[1]).query("key", arguments.text("key")))
         guard let contact = answer.contacts.first else {
             throw CommandFailure("\(words[1]) is not on the list \(words[0])")
         }
@@ -101,7 +95,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
         try arguments.output(answer) { Output.write(table.text) }
         return 0
     }
-    return try client.show("/api/v1/lists" + query(arguments, [("key", "key")]), arguments) { (answer: ListsAnswer) in
+    return try client.show(Endpoints.lists.query(arguments.parameters([("key", "key")])), arguments) { answer in
         var table = TextTable([
             ("NAME", .left), ("KEY", .left), ("CONTACTS", .right), ("CREATED", .left), ("SEGMENTS", .left),
         ])
@@ -122,8 +116,9 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
 func forEachContact(of list: String, key: String?, _ client: AdminClient, _ visit: (ContactAnswer) -> Void) throws {
     var next: String? = ""
     while let after = next {
-        let parameters = ["after": after, "limit": "2000", "key": key].compactMapValues(\.self)
-        let page: ContactsAnswer = try client.get(listPath(list, "/contacts", parameters))
+        let endpoint = try Endpoints.contacts[listName(list)].query("after", after).query("key", key)
+            .query("limit", "2000")
+        let page = try client.call(endpoint)
         page.contacts.forEach(visit)
         next = page.next
     }

@@ -1,4 +1,5 @@
 internal import Campaigns
+internal import NodeServices
 internal import Primitives
 
 let segmentCommands = [
@@ -18,14 +19,16 @@ let segmentCommands = [
     ) { arguments in
         let words = try arguments.plain(3...3, "the list's name, the segment's name, and a filter in quotes")
         return try AdminClient(arguments).perform(
-            listPath(words[0], "/segments"), listRequest(["name": words[1], "filter": words[2]], arguments), arguments)
+            Endpoints.addSegment[listName(words[0])],
+            SegmentRequest(name: words[1], filter: words[2], key: arguments.text("key"), by: invoker), arguments)
     },
     CommandSpec(
         ["segment", "list"], "lists the saved segments of a list", arguments: "LIST",
         options: [listKeyOption] + AdminClient.options, examples: ["baton segment list news"]
     ) { arguments in
-        let path = try listPath(arguments.plain(1...1, "the list's name")[0], "", [:], arguments)
-        return try AdminClient(arguments).show(path, arguments) { (list: ListAnswer) in
+        let endpoint = try Endpoints.list[listName(arguments.plain(1...1, "the list's name")[0])].query(
+            "key", arguments.text("key"))
+        return try AdminClient(arguments).show(endpoint, arguments) { list in
             var table = TextTable([("NAME", .left), ("FILTER", .left)])
             for segment in list.segments { table.add([segment.name, segment.filter]) }
             Output.line(
@@ -40,15 +43,18 @@ let segmentCommands = [
     ) { arguments in
         let words = try arguments.plain(2...2, "the list's name and the segment's name")
         return try AdminClient(arguments).perform(
-            listPath(words[0], "/segments/remove"), listRequest(["name": words[1]], arguments), arguments)
+            Endpoints.removeSegment[listName(words[0])],
+            SegmentRemovalRequest(name: words[1], key: arguments.text("key"), by: invoker), arguments)
     },
 ]
 
 /// - Parameter segment: Nil for the whole list.
 func previewSegment(_ segment: String?, of list: String, limit: Int, _ arguments: Arguments) throws -> Int32 {
-    let parameters = ["limit": "\(limit)"].merging(segment.map { ["segment": $0] } ?? [:]) { $1 }
-    return try AdminClient(arguments).show(listPath(list, "/preview", parameters, arguments), arguments) {
-        (preview: SegmentPreview) in
+    let endpoint = try Endpoints.previewSegment[listName(list)].query("key", arguments.text("key"))
+        .query(
+            "limit", "\(limit)"
+        ).query("segment", segment)
+    return try AdminClient(arguments).show(endpoint, arguments) { preview in
         BroadcastText.warn(preview.warnings)
         let size = counted(preview.contacts, "contact")
         let left = preview.unsubscribed > 0 ? "; \(grouped(preview.unsubscribed)) of them unsubscribed" : ""

@@ -1,6 +1,7 @@
 internal import Backup
 internal import FoundationEssentials
 internal import Glibc
+internal import NodeServices
 internal import QueueControl
 
 /// The content of an exported `ID.json` file: the keys of `queue show --json`, plus the key `stored`.
@@ -52,8 +53,8 @@ final class ExportWriter {
     /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.
     func write(_ message: MessageAnswer, from client: AdminClient) throws {
         // The content is worth exporting even if this fails. `finish` reports how many messages were exported without `stored`.
-        let stored: BackupMessage? = try? client.get("/api/v1/queue/\(message.id)/stored")
-        try write(message, stored: stored, content: client.ask("GET", "/api/v1/queue/\(message.id)/raw"))
+        let stored = try? client.call(Endpoints.storedMessage[message.id])
+        try write(message, stored: stored, content: client.bytes(from: Endpoints.messageContent[message.id]))
     }
 
     func write(_ message: MessageAnswer, stored: BackupMessage?, content: [UInt8]) throws {

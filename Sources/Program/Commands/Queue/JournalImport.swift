@@ -2,6 +2,7 @@ internal import AdminTypes
 internal import Backup
 internal import FoundationEssentials
 internal import Glibc
+internal import NodeServices
 internal import Platform
 internal import QueueControl
 internal import Relay
@@ -43,7 +44,7 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
                     "warning: \(name) has no \"stored\" key; such mail loses its list, tags and options, "
                         + "so unsubscribes do not apply to it")
             }
-            let answer: ImportAnswer = try client.post("/api/v1/queue/import", request)
+            let answer = try client.call(Endpoints.importMessage, request)
             if answer.repeated == true {
                 figures.repeated += 1
             } else if request.hold == nil {

@@ -13,11 +13,11 @@ let salvageCommand = CommandSpec(
 private func salvage(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let client = try AdminClient(arguments)
-    let told = try client.ask("GET", "/api/v1/salvage")
-    let plan: SalvageAnswer = try client.decode(told)
+    let json = try client.bytes(from: Endpoints.salvagePlan)
+    let plan: SalvageAnswer = try client.decode(json)
     let isAccepted = arguments.has("accept-loss")
     let isJSON = arguments.has("json")
-    if isJSON, !isAccepted || plan.journals == 0 { Output.write(told) }
+    if isJSON, !isAccepted || plan.journals == 0 { Output.write(json) }
     guard plan.journals > 0 else {
         if !isJSON {
             Output.line(
@@ -36,8 +36,7 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
     Output.error(SalvageText.plan(plan) + "\nType the names of the lost nodes to continue without them (\(names)):")
     let typed = readLine()?.split(separator: " ").joined(separator: " ") ?? ""
     guard typed == names else { throw CommandFailure("nothing was done: expected '\(names)', got '\(typed)'") }
-    return try client.show("/api/v1/salvage", posting: SalvageRequest(lost: plan.lost), arguments) {
-        (done: DoneAnswer) in
+    return try client.show(Endpoints.salvage, posting: SalvageRequest(lost: plan.lost), arguments) { done in
         Output.line(done.text)
         Output.line("next, start replacement nodes with empty data directories, then check baton status")
     }

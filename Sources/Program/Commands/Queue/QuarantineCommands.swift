@@ -1,4 +1,6 @@
 internal import AdminTypes
+internal import Campaigns
+internal import NodeServices
 internal import Primitives
 internal import QueueControl
 
@@ -15,23 +17,23 @@ let quarantineCommands = [
     CommandSpec(
         ["quarantine", "release"], "lets a quarantined item continue", arguments: "ID",
         options: AdminClient.options, examples: ["baton quarantine release 01JD3X"]
-    ) { try decide("release", $0) },
+    ) { try decide(Endpoints.releaseQuarantined, $0) },
     CommandSpec(
         ["quarantine", "cancel"], "cancels a quarantined item", arguments: "ID",
         options: AdminClient.options, examples: ["baton quarantine cancel 01JD3X"]
-    ) { try decide("cancel", $0) },
+    ) { try decide(Endpoints.cancelQuarantined, $0) },
 ]
 
-private func route(of id: String) throws(UsageError) -> String {
+private func validated(_ id: String) throws(UsageError) -> String {
     guard ULID.range(prefix: id) != nil, !id.isEmpty else {
         throw UsageError("expected an id from baton quarantine list, got \"\(id.prefix(100))\"")
     }
-    return "/api/v1/quarantine/\(id)"
+    return id
 }
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    return try AdminClient(arguments).show("/api/v1/quarantine", arguments) { (answer: QuarantineAnswer) in
+    return try AdminClient(arguments).show(Endpoints.quarantine, arguments) { answer in
         var table = TextTable(["ID", "KIND", "CRASHED", "NODES", "STATE"].map { ($0, .left) })
         for item in answer.items {
             table.add([
@@ -44,8 +46,8 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
-    let path = try route(of: arguments.plain(1...1, "one id")[0])
-    return try AdminClient(arguments).show(path, arguments) { (item: QuarantineAnswer.Item) in
+    let id = try validated(arguments.plain(1...1, "one id")[0])
+    return try AdminClient(arguments).show(Endpoints.quarantinedItem[id], arguments) { item in
         let name = item.kind == "none" ? "crash" : item.kind
         var lines = ["\(name) \(item.id)\(item.client.map { " from \($0)" } ?? ""): \(item.state)"]
         for crash in item.crashes {
@@ -63,9 +65,9 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func decide(_ verb: String, _ arguments: Arguments) throws -> Int32 {
-    let path = try route(of: arguments.plain(1...1, "one id")[0]) + "/" + verb
-    return try AdminClient(arguments).perform(path, ["by": invoker], arguments)
+private func decide(_ endpoint: Endpoint<QuarantineDecision, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {
+    let id = try validated(arguments.plain(1...1, "one id")[0])
+    return try AdminClient(arguments).perform(endpoint[id], QuarantineDecision(by: invoker), arguments)
 }
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
@@ -75,15 +77,15 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     }
     let words = try arguments.plain(2...2, "an id and an output directory")
     let client = try AdminClient(arguments)
-    let record = try client.ask("GET", route(of: words[0]))
+    let record = try client.bytes(from: Endpoints.quarantinedItem[validated(words[0])])
     let item: QuarantineAnswer.Item = try client.decode(record)
     let writer = try ExportWriter(words[1])
     var answer = Answer(directory: words[1], files: ["\(item.id).crash.json"])
     if item.kind == "broadcast" {
         answer.files.append("\(item.id).broadcast.json")
-        try writer.put(answer.files[1], client.ask("GET", "/api/v1/broadcasts/\(item.id)"))
+        try writer.put(answer.files[1], client.bytes(from: Endpoints.broadcast[item.id]))
     } else if item.kind == "message" {
-        let queued: QueueListAnswer = try client.get("/api/v1/queue?id=\(item.id)")
+        let queued = try client.call(Endpoints.queue.query("id", item.id))
         for message in queued.messages {
             try writer.write(message, from: client)
             answer.files += ["\(item.id).eml", "\(item.id).json"]
@@ -101,7 +103,7 @@ extension AdminClient {
     /// Prints how to release a message or broadcast, if it is quarantined.
     func noteQuarantine(of id: String) {
         // The route returns 404 if the item is not quarantined.
-        guard let item: QuarantineAnswer.Item = try? get("/api/v1/quarantine/\(encoded(id))"), !item.cancelled else {
+        guard let item = try? call(Endpoints.quarantinedItem[id]), !item.cancelled else {
             return
         }
         Output.line("\nquarantined after a crash; see: baton quarantine show \(item.id)")

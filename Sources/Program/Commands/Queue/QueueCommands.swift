@@ -1,6 +1,7 @@
 internal import Campaigns
 internal import FoundationEssentials
 internal import Glibc
+internal import NodeServices
 internal import QueueControl
 
 private let filters = [
@@ -105,17 +106,17 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     var items = try query(arguments) + arguments.plain.map { ("id", $0) } + [("limit", String(limit))]
     if let after = arguments.text("after") { items.append(("after", after)) }
-    return try AdminClient(arguments).show(url("/api/v1/queue", items), arguments) { Output.write(QueueText.list($0)) }
+    return try AdminClient(arguments).show(Endpoints.queue.query(items), arguments) { Output.write(QueueText.list($0)) }
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
     let id = try arguments.plain(1...1, "one message id")[0]
     let client = try AdminClient(arguments)
     guard !arguments.has("raw") else {
-        Output.write(try client.ask("GET", "/api/v1/queue/\(encoded(id))/raw"))
+        Output.write(try client.bytes(from: Endpoints.messageContent[id]))
         return 0
     }
-    return try client.show("/api/v1/queue/\(encoded(id))", arguments) { (message: MessageAnswer) in
+    return try client.show(Endpoints.message[id], arguments) { message in
         Output.write(QueueText.message(message))
         client.noteQuarantine(of: message.id)
     }
@@ -126,7 +127,7 @@ private func summary(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
     let client = try AdminClient(arguments)
     let items = [("by", arguments.text("by") ?? "to")] + (try query(arguments))
-    return try client.show(url("/api/v1/queue/summary", items), arguments) {
+    return try client.show(Endpoints.queueSummary.query(items), arguments) {
         Output.write(QueueText.summary($0, limit: limit))
     }
 }
@@ -146,32 +147,26 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("dry-run") || mustAsk {
         request.dryRun = true
-        let answer = try client.perform(request)
+        let answer = try client.call(Endpoints.queueAction, request)
         if arguments.has("dry-run") { return try report(answer, arguments, QueueText.selection(answer)) }
         Output.error(QueueText.selection(answer) + "")
         guard answer.matched > 0 else { return 1 }
         guard Output.confirmChange("\(verb) \(counted(answer.matched, "message"))?") else { return 1 }
         request.dryRun = false
     }
-    let answer = try client.perform(request)
+    let answer = try client.call(Endpoints.queueAction, request)
     if ["hold", "cancel"].contains(verb), let user = request.filter?.user { warnOfBroadcasts(of: user, client) }
     return try report(answer, arguments, QueueText.outcomes(answer))
 }
 
 private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
     // Ignore a failure: SMTP users have no broadcasts.
-    let all = try? client.get("/api/v1/broadcasts?key=\(encoded(user))", as: BroadcastsAnswer.self)
+    let all = try? client.call(Endpoints.broadcasts.query("key", user))
     let ids = all?.broadcasts.filter { $0.key == user && [.scheduled, .sending].contains($0.state) }.compactMap(\.id)
     guard let ids, !ids.isEmpty else { return }
     Output.error(
         "warning: the broadcasts \(ids.prefix(5).joined(separator: ", ")) continue to queue mail; to stop all of "
             + "the sender's mail: baton reputation hold --user \(printable(user.shellQuoted))", level: .warning)
-}
-
-extension AdminClient {
-    func perform(_ action: ActionRequest) throws -> ActionAnswer {
-        try post("/api/v1/queue/actions", action)
-    }
 }
 
 private func report(_ answer: ActionAnswer, _ arguments: Arguments, _ text: String) throws -> Int32 {
@@ -220,7 +215,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     let items = try query(arguments) + ids.map { ("id", $0) }
     guard !items.isEmpty || arguments.has("all") else { throw UsageError("expected ids, filters, or --all") }
     let client = try AdminClient(arguments)
-    var page: QueueListAnswer = try client.get(url("/api/v1/queue", items + [("limit", "10000")]))
+    var page = try client.call(Endpoints.queue.query(items + [("limit", "10000")]))
     let (writer, total) = (try ExportWriter(directory), page.matched)
     while true {
         for message in page.messages {
@@ -234,8 +229,8 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         }
         // Stop at the initial total, so that newly arriving mail cannot keep the export running.
         guard let next = page.next, writer.written + writer.skipped < total else { break }
-        let following: QueueListAnswer = try client.get(
-            url("/api/v1/queue", items + [("limit", "10000"), ("after", next)]))
+        let following = try client.call(
+            Endpoints.queue.query(items + [("limit", "10000"), ("after", next)]))
         // Stop if the set of responding nodes changes: the messages of a node that missed a page would be missing.
         guard following.silent == page.silent else { break }
         page = following

@@ -1,3 +1,4 @@
+internal import NodeServices
 internal import Primitives
 internal import QueueControl
 
@@ -12,11 +13,10 @@ let traceCommands = [
 private func trace(_ arguments: Arguments) async throws -> Int32 {
     let id = try arguments.plain(1...1, "one message id")[0]
     let client = try AdminClient(arguments)
-    let path = "/api/v1/trace/\(encoded(id))"
     guard arguments.has("dialogue") else {
-        return try client.show(path, arguments) { (trace: TraceAnswer) in Output.write(TraceText.text(trace)) }
+        return try client.show(Endpoints.trace[id], arguments) { trace in Output.write(TraceText.text(trace)) }
     }
-    return try client.show(path + "/dialogue", arguments) { (dialogue: DialogueAnswer) in
+    return try client.show(Endpoints.dialogue[id], arguments) { dialogue in
         Output.write(TraceText.text(dialogue))
     }
 }

@@ -1,5 +1,6 @@
 internal import Accounts
 internal import Configuration
+internal import NodeServices
 internal import Primitives
 
 /// The implementation that `baton key` and `baton user` share.
@@ -26,27 +27,32 @@ enum CredentialCommands: String {
     ]
     static let removal = [OptionSpec("hold", nil, "also holds its queued mail")]
 
-    private var path: String { "/api/v1/\(rawValue)s" }
-
     func add(_ arguments: Arguments) async throws -> Int32 {
         let name = try arguments.plain(1...1, "one name")[0]
         guard ["sender", "replace", "ensure"].contains(where: arguments.has) else {
             throw UsageError(
                 "--sender is missing: give an address or domain that \(name) may send from, or '*' for any")
         }
-        return try save(at: path, arguments)
+        return try save(at: self == .key ? Endpoints.addKey : Endpoints.addUser, arguments)
     }
 
-    func rotate(_ arguments: Arguments) async throws -> Int32 { try save(at: path + "/rotate", arguments) }
+    func rotate(_ arguments: Arguments) async throws -> Int32 {
+        try save(at: self == .key ? Endpoints.rotateKey : Endpoints.rotateUser, arguments)
+    }
 
     func remove(_ arguments: Arguments) async throws -> Int32 {
-        try AdminClient(arguments).perform(path + "/remove", request(arguments), arguments)
+        let endpoint = self == .key ? Endpoints.removeKey : Endpoints.removeUser
+        let removed = try AdminClient(arguments).report(endpoint, posting: request(arguments), arguments) {
+            Output.line($0.text)
+        }
+        return removed.done ? 0 : 1
     }
 
     func show(_ arguments: Arguments) async throws -> Int32 {
         let name = try arguments.plain(1...1, "one name")[0]
-        let all: [String: [CredentialAnswer]] = try AdminClient(arguments).get(path)
-        guard let found = all.values.joined().first(where: { $0.name == name }) else {
+        let client = try AdminClient(arguments)
+        let all = try self == .key ? client.call(Endpoints.keys).keys : client.call(Endpoints.users).users
+        guard let found = all.first(where: { $0.name == name }) else {
             throw CommandFailure("no \(self) is named \(name); see baton \(self) list")
         }
         try arguments.output(found) {
@@ -64,9 +70,10 @@ enum CredentialCommands: String {
     }
 
     /// Only the secret goes to standard output, so that it can be redirected to a file.
-    private func save(at path: String, _ arguments: Arguments) throws -> Int32 {
+    private func save(at endpoint: Endpoint<CredentialRequest, SavedCredential>, _ arguments: Arguments) throws -> Int32
+    {
         let request = try request(arguments)
-        return try AdminClient(arguments).show(path, posting: request, arguments) { (saved: SavedCredential) in
+        return try AdminClient(arguments).show(endpoint, posting: request, arguments) { saved in
             if let warning = saved.warning { Output.error("warning: \(warning)") }
             for line in saved.secrets.map(Self.table) ?? [] { Output.error(line) }
             if arguments.has("ensure"), saved.key ?? saved.password == nil { return }

@@ -1,4 +1,5 @@
 internal import Accounts
+internal import NodeServices
 
 private let sesOptions = [
     OptionSpec("ses", nil, "also generates an access key ID, for Amazon SES clients"),
@@ -37,7 +38,7 @@ let keyCommands = [
 
 private func listKeys(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    return try AdminClient(arguments).show("/api/v1/keys", arguments, text: printKeys)
+    return try AdminClient(arguments).show(Endpoints.keys, arguments, text: printKeys)
 }
 
 private func printKeys(_ answer: KeysAnswer) {

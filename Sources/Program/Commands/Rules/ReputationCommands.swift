@@ -1,4 +1,5 @@
 internal import AdminTypes
+internal import NodeServices
 internal import Primitives
 
 private let scopeOptions = [
@@ -19,8 +20,8 @@ let reputationCommands =
             ["reputation", "hold"], "holds a sender's queued and new mail", options: scopeOptions + AdminClient.options,
             examples: ["baton reputation hold --user shop --reason 'leaked key'"]
         ) { arguments in
-            let request = try ScopeRequest(arguments)
-            return try AdminClient(arguments).perform("/api/v1/reputation/hold", request, arguments)
+            let request = try SenderRequest(arguments)
+            return try AdminClient(arguments).perform(Endpoints.holdSender, request, arguments)
         }
     ]
     + ["release", "cancel"].map { verb in
@@ -33,12 +34,10 @@ let reputationCommands =
             examples: ["baton reputation \(verb) --user shop --to ann@example.com"], run: { try endHold(verb, $0) })
     }
 
-private struct ScopeRequest: Encodable {
-    let user, client, to, broadcast, list, tag, content, traffic, reason: String?
-    let by = invoker
-    var dryRun: Bool?
-
-    init(_ arguments: Arguments) throws {
+extension SenderRequest {
+    fileprivate init(_ arguments: Arguments) throws {
+        self.init()
+        by = invoker
         _ = try arguments.plain(0...0, "options only")
         guard arguments.has("user") != arguments.has("client") else {
             throw UsageError("expected either --user or --client")
@@ -53,11 +52,12 @@ private struct ScopeRequest: Encodable {
 }
 
 private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
-    let (request, client, path) = try (ScopeRequest(arguments), AdminClient(arguments), "/api/v1/reputation/\(verb)")
+    let (request, client) = try (SenderRequest(arguments), AdminClient(arguments))
+    let endpoint = verb == "cancel" ? Endpoints.cancelSender : Endpoints.releaseSender
     if arguments.has("dry-run") || !arguments.has("yes") {
         var question = request
         question.dryRun = true
-        let preview: ReputationAnswer = try client.post(path, question)
+        let preview = try client.call(endpoint, question)
         let lines =
             preview.holds + ["\(verb): \(counted(preview.matched, "message"))"] + preview.samples.map { "  " + $0 }
         let text = lines.map { printable($0) }.joined(separator: "\n")
@@ -69,8 +69,10 @@ private func endHold(_ verb: String, _ arguments: Arguments) throws -> Int32 {
         try requireTerminal()
         guard Output.confirmChange("\(verb)?") else { return 1 }
     }
-    var (answer, left): (ReputationAnswer, Int) = (try client.post(path, request), .max)
-    while (1..<left).contains(answer.remaining) { (left, answer) = (answer.remaining, try client.post(path, request)) }
+    var (answer, left): (ReputationAnswer, Int) = (try client.call(endpoint, request), .max)
+    while (1..<left).contains(answer.remaining) {
+        (left, answer) = (answer.remaining, try client.call(endpoint, request))
+    }
     try arguments.output(answer) { Output.line(answer.text) }
     return answer.done ? 0 : 1
 }

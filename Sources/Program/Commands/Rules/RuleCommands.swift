@@ -81,7 +81,7 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
         for option in ["reject", "hold", "until", "reason"] where arguments.has(option) {
             throw UsageError("--\(option) requires --user, --from or --to-domain")
         }
-        return try client.show("/api/v1/rules", arguments) { Output.write(RuleText.list($0)) }
+        return try client.show(Endpoints.rules, arguments) { Output.write(RuleText.list($0)) }
     }
     guard !arguments.has("hold") || !arguments.has("reject") else {
         throw UsageError("--hold cannot be combined with --reject")
@@ -111,7 +111,7 @@ func releaseSender(_ arguments: Arguments) throws -> Int32? {
         let (mail, value) = ["user", "client"].compactMap({ mail in arguments.text(mail).map { (mail, $0) } }).first
     else { return nil }
     let client = try AdminClient(arguments)
-    let answer: RulesAnswer = try client.get("/api/v1/rules")
+    let answer = try client.call(Endpoints.rules)
     guard answer.rules.contains(where: { $0.mail == mail && $0.value == value && $0.provider == provider }) else {
         return nil
     }
@@ -165,12 +165,12 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
     // Do a dry run first, so that a node that cannot release the mail fails before the rule is removed.
     var preview = action
     preview.dryRun = true
-    _ = try client.perform(preview)
+    _ = try client.call(Endpoints.queueAction, preview)
     // Remove the rule first. Otherwise a message that arrives between the two steps would be held and never released.
     var removal = rule
     removal.by = invoker
-    let removed: DoneAnswer = try client.post("/api/v1/rules/remove", removal)
-    let answer = try client.perform(action)
+    let removed = try client.call(Endpoints.removeRule, removal)
+    let answer = try client.call(Endpoints.queueAction, action)
     try arguments.output(answer) {
         Output.line(removed.text)
         if answer.matched > 0 { Output.write(QueueText.outcomes(answer)) }
@@ -188,7 +188,7 @@ private func set(
     }
     var rule = rule
     rule.by = invoker
-    _ = try client.perform("/api/v1/rules", rule, arguments)
+    _ = try client.perform(Endpoints.setRule, rule, arguments)
     return 0
 }
 
@@ -201,7 +201,7 @@ private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arg
     }
     var rule = rule
     rule.by = invoker
-    _ = try client.perform("/api/v1/rules/remove", rule, arguments)
+    _ = try client.perform(Endpoints.removeRule, rule, arguments)
     return 0
 }
 
@@ -213,7 +213,7 @@ private func confirmChange(
     if !arguments.has("dry-run") { try requireTerminal() }
     var question = queued
     question.dryRun = true
-    let answer = try client.perform(question)
+    let answer = try client.call(Endpoints.queueAction, question)
     if arguments.has("dry-run"), arguments.has("json") {
         Output.write(try JSONText.bytes(answer))
         return false

@@ -2,6 +2,7 @@ internal import FoundationEssentials
 internal import Glibc
 internal import HTTP
 internal import ListFiles
+internal import NodeServices
 internal import QueueControl
 
 private let filters = [
@@ -66,13 +67,13 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     guard let address = try arguments.plain(0...1, "one address at most").first else {
         let shown = arguments.has("count") ? 1 : limit
-        let path = url("/api/v1/suppressions", try query(arguments) + [("limit", String(shown))])
-        try client.report(path, arguments) { (answer: SuppressionsAnswer) in
+        let endpoint = Endpoints.suppressions.query(try query(arguments) + [("limit", String(shown))])
+        try client.report(endpoint, arguments) { answer in
             Output.write(arguments.has("count") ? "\(answer.matched)\n" : SuppressionText.list(answer))
         }
         return 0
     }
-    return try client.show("/api/v1/suppressions/\(encoded(address))", arguments) { (entry: SuppressionAnswer) in
+    return try client.show(Endpoints.suppression[address], arguments) { entry in
         Output.write(SuppressionText.list(SuppressionsAnswer(matched: 1, suppressions: [entry], next: nil)))
     }
 }
@@ -83,8 +84,8 @@ private func forEachPage(
 ) throws {
     var after: String? = ""
     while let start = after {
-        let page: SuppressionsAnswer = try client.get(
-            url("/api/v1/suppressions", query + [("count", "false"), ("limit", "10000"), ("after", start)]))
+        let page = try client.call(
+            Endpoints.suppressions.query(query + [("count", "false"), ("limit", "10000"), ("after", start)]))
         try visit(page.suppressions)
         after = page.next
     }
@@ -134,7 +135,7 @@ private func add(_ arguments: Arguments) async throws -> Int32 {
     request.reason = arguments.text("reason")
     request.until = arguments.text("until")
     request.by = invoker
-    let change: SuppressionsChange = try AdminClient(arguments).post("/api/v1/suppressions", request)
+    let change = try AdminClient(arguments).call(Endpoints.addSuppressions, request)
     try arguments.output(change) {
         for refused in change.refused { Output.error(refused.text) }
         Output.line(SuppressionText.words(change.added, change.changed, change.removed, change.refused.count))
@@ -153,7 +154,7 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     if !query.isEmpty || arguments.has("dry-run") {
         guard try confirmChange("remove", addresses.count, addresses, arguments) else { return 1 }
     }
-    var batches = Batches("/api/v1/suppressions/remove", client, arguments, total: addresses.count)
+    var batches = Batches(Endpoints.removeSuppressions, client, arguments, total: addresses.count)
     try batches.send(addresses.lazy.map { .init(address: $0) })
     return try batches.report(withLines: false)
 }
@@ -183,7 +184,7 @@ private func importList(_ arguments: Arguments) async throws -> Int32 {
     }
     let client = try AdminClient(arguments)
     guard try confirmChange("import", total, samples, arguments) else { return 1 }
-    var batches = Batches("/api/v1/suppressions", client, arguments, total: total)
+    var batches = Batches(Endpoints.addSuppressions, client, arguments, total: total)
     (batches.result.leftOut, batches.result.columns) = (leftOut, file.mapping)
     var run: [SuppressionEntry] = []
     func sendRun() throws {
@@ -244,15 +245,18 @@ private struct ChangeTotals: Codable {
 
 /// Sends a long list in several requests, each committed by a majority of nodes. If one fails, the earlier ones stay in effect.
 private struct Batches {
-    private let path: String
+    private let endpoint: Endpoint<SuppressionsRequest, SuppressionsChange>
     private let client: AdminClient
     private let arguments: Arguments
     private let total: Int
     private var done = 0
     var result: ChangeTotals
 
-    init(_ path: String, _ client: AdminClient, _ arguments: Arguments, total: Int) {
-        self.path = path
+    init(
+        _ endpoint: Endpoint<SuppressionsRequest, SuppressionsChange>, _ client: AdminClient, _ arguments: Arguments,
+        total: Int
+    ) {
+        self.endpoint = endpoint
         self.client = client
         self.arguments = arguments
         self.total = total
@@ -274,7 +278,7 @@ private struct Batches {
                 body = try JSONEncoder().encode(request)
             }
             do {
-                let change: SuppressionsChange = try client.decode(client.ask("POST", path, body: Array(body)))
+                let change = try client.call(endpoint, json: Array(body))
                 result.added += change.added
                 result.changed += change.changed
                 result.removed += change.removed

@@ -1,6 +1,7 @@
 internal import Accounts
 internal import Authentication
 internal import Configuration
+internal import NodeServices
 internal import Platform
 internal import Primitives
 
@@ -44,7 +45,7 @@ let userCommands = [
 
 private func listUsers(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    return try AdminClient(arguments).show("/api/v1/users", arguments) { (answer: UsersAnswer) in
+    return try AdminClient(arguments).show(Endpoints.users, arguments) { answer in
         guard !answer.users.isEmpty else {
             return Output.line("there are no users; to create one, run: baton user add NAME")
         }

@@ -1,5 +1,7 @@
+internal import AdminTypes
 internal import ClusterStatus
 internal import Configuration
+internal import NodeServices
 
 let serveCommands = [
     CommandSpec(
@@ -30,7 +32,7 @@ private func zoneVerdict(_ configuration: Configuration) -> (text: String, isWar
     guard let zone = configuration.node.zone, configuration.cluster.listen != nil else { return nil }
     var client = AdminClient(.unix(configuration.node.dataDirectory + "/admin.sock"))
     client.timeout = .seconds(3)
-    guard let status = try? client.get("/api/v1/status", as: StatusAnswer.self),
+    guard let status = try? client.call(Endpoints.status),
         status.nodes.contains(where: { $0.name == configuration.node.name && $0.zone == zone })
     else { return ("whether a zone may fail is unknown until the node runs in its zone", false) }
     guard let zones = status.zones else { return ("no zone may fail: no node is in another zone", true) }

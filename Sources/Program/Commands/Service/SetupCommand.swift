@@ -3,6 +3,7 @@ internal import Configuration
 internal import EventLoop
 internal import FoundationEssentials
 internal import Glibc
+internal import NodeServices
 internal import Platform
 internal import PostfixImport
 internal import Primitives
@@ -242,7 +243,7 @@ private func startNode(_ files: SetupFiles, replacing former: String?) async thr
 private func examineNewNode(at data: String) {
     do {
         let client = AdminClient(.unix(data + "/admin.sock"))
-        var answer: ExaminationAnswer = try client.get("/api/v1/examination?scope=local")
+        var answer = try client.call(Endpoints.examination.query("scope", "local"))
         answer.lines.removeAll { $0.check == "peer" }
         Output.write("\n" + DoctorText.text(answer))
     } catch {

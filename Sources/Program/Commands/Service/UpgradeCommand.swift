@@ -2,6 +2,7 @@ internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
 internal import Configuration
+internal import NodeServices
 internal import Relay
 
 let upgradeCommands = [
@@ -106,7 +107,7 @@ private func upgrade(_ arguments: Arguments) async throws -> Int32 {
     if isElsewhere || path == nil { client = try AdminClient(arguments) }
     if let client {
         answer.examine(
-            try client.get("/api/v1/status"), readable: VersionGate.readable, version: BatonVersion.current)
+            try client.call(Endpoints.status), readable: VersionGate.readable, version: BatonVersion.current)
     }
     try arguments.output(answer) {
         Output.write(Finding.text(answer.lines.map { Finding(result: $0.result, columns: [$0.check], text: $0.text) }))

@@ -1,6 +1,7 @@
 internal import Campaigns
 internal import ListFiles
 internal import MailAPI
+internal import NodeServices
 internal import Platform
 internal import Primitives
 internal import Templates
@@ -62,7 +63,7 @@ private func addTemplate(_ arguments: Arguments) async throws -> Int32 {
     let bodies = arguments.has("text") || arguments.has("html") ? [] : ["text", "html"]
     request.keep = arguments.has("replace") ? nil : settings + bodies
     if arguments.has("id") { request.ids = arguments.texts("id").filter { !$0.isEmpty } }
-    return try AdminClient(arguments).show("/api/v1/templates", posting: request, arguments) { (saved: SavedTemplate) in
+    return try AdminClient(arguments).show(Endpoints.addTemplate, posting: request, arguments) { saved in
         BroadcastText.warn(saved.warnings)
         let (name, version) = (saved.template.name, saved.template.version)
         let deleted = saved.deletedVersions.map { "; version \($0) is deleted to make room" }.joined()
@@ -74,7 +75,7 @@ private func addTemplate(_ arguments: Arguments) async throws -> Int32 {
 
 private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    return try AdminClient(arguments).show("/api/v1/templates", arguments) { (answer: TemplatesAnswer) in
+    return try AdminClient(arguments).show(Endpoints.templates, arguments) { answer in
         guard !answer.templates.isEmpty else {
             return Output.line("there are no templates; to create one, run: baton template add NAME --html FILE")
         }
@@ -93,9 +94,10 @@ private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func showTemplate(_ arguments: Arguments) async throws -> Int32 {
-    let query = ["key", "version"].compactMap { name in arguments.text(name).map { "\(name)=\(encoded($0))" } }
-    let (part, path) = (try part(arguments), try path(arguments) + "?" + query.joined(separator: "&"))
-    return try AdminClient(arguments).show(path, arguments) { (answer: TemplateAnswer) in
+    let part = try part(arguments)
+    let endpoint = try Endpoints.template[templateName(arguments)].query("key", arguments.text("key"))
+        .query("version", arguments.text("version"))
+    return try AdminClient(arguments).show(endpoint, arguments) { answer in
         if part == nil {
             var table = TextTable([
                 ("VERSION", .right), ("TAG", .left), ("DIALECT", .left), ("SAVED (UTC)", .left), ("BY", .left),
@@ -125,7 +127,7 @@ private func previewTemplate(_ arguments: Arguments) async throws -> Int32 {
     request.content = isUnsaved ? try content(arguments) : nil
     (request.version, request.data) = (arguments.text("version"), try json(ofFile: "data-file", arguments))
     let part = try part(arguments)
-    let preview: TemplatePreview = try AdminClient(arguments).post("/api/v1/templates/preview", request)
+    let preview = try AdminClient(arguments).call(Endpoints.previewTemplate, request)
     try arguments.output(preview) {
         try printParts(
             TemplateContent(dialect: .baton, subject: preview.subject, text: preview.text, html: preview.html),
@@ -136,11 +138,12 @@ private func previewTemplate(_ arguments: Arguments) async throws -> Int32 {
 }
 
 private func removeTemplate(_ arguments: Arguments) async throws -> Int32 {
-    try AdminClient(arguments).perform(try path(arguments) + "/remove", templateRequest(arguments), arguments)
+    try AdminClient(arguments).perform(
+        Endpoints.removeTemplate[templateName(arguments)], templateRequest(arguments), arguments)
 }
 
-private func path(_ arguments: Arguments) throws -> String {
-    "/api/v1/templates/" + encoded(try arguments.plain(1...1, "one name")[0])
+private func templateName(_ arguments: Arguments) throws -> String {
+    try arguments.plain(1...1, "one name")[0]
 }
 
 private func templateRequest(_ arguments: Arguments) -> TemplateRequest {

@@ -1,4 +1,5 @@
 internal import AdminTypes
+internal import NodeServices
 
 let routingCommands = [
     CommandSpec(
@@ -26,8 +27,8 @@ private func explain(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     guard arguments.text("to") != nil else { throw UsageError("--to: expected a recipient such as x@gmail.com") }
     let names = ["to", "from", "user", "client", "size", "header"].map { ($0, $0) }
-    let path = "/api/v1/upstreams/explain" + query(arguments, names)
-    let answer: ExplainAnswer = try AdminClient(arguments).report(path, arguments) {
+    let endpoint = Endpoints.explainRoute.query(arguments.parameters(names))
+    let answer = try AdminClient(arguments).report(endpoint, arguments) {
         Output.write(RoutingText.explanation($0))
     }
     return answer.next == nil ? 1 : 0
@@ -37,9 +38,8 @@ private func reset(_ arguments: Arguments) async throws -> Int32 {
     let all = arguments.has("all")
     let names = try arguments.plain(all ? 0...0 : 1...1, "the name of one upstream, or --all")
     let client = try AdminClient(arguments)
-    let at = arguments.text("at").map { "?at=\(encoded($0))" } ?? ""
-    let path = names.first.map { "/\(encoded($0))" } ?? ""
-    let bytes = try client.ask("POST", "/api/v1/upstreams\(path)/reset\(at)")
+    let endpoint = names.first.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
+    let bytes = try client.bytes(from: endpoint.query("at", arguments.text("at")))
     let answers: [TrustAnswer] = try client.decode(bytes)
     if arguments.has("json") {
         Output.write(bytes)

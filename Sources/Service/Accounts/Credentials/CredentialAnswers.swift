@@ -3,6 +3,12 @@ internal import Submission
 
 /// The body of each POST under `/api/v1/keys` and `/api/v1/users`. With `replace`, an absent setting keeps its value.
 package struct CredentialRequest: Codable, Sendable {
+    package enum CodingKeys: CodingKey {
+        case name, senders, networks, messagesPerHour, recipientsPerHour, priority, tracking, expires, replace, by, key,
+            accessKeyId, ses, bounceMail, smtp, password, maximumMessageSize, providerHeaders, newPassword, keep,
+            finish, hold
+    }
+
     package var name: String
     package var senders, networks: [String]?
     /// 0 removes a limit.
@@ -47,9 +53,7 @@ package struct SavedCredential: Codable, Sendable {
     package var secrets: [CredentialAnswer.Secret]?
 }
 
-/// `GET /api/v1/keys`
 package struct KeysAnswer: Codable, Sendable { package var keys: [CredentialAnswer] }
-/// `GET /api/v1/users`
 package struct UsersAnswer: Codable, Sendable { package var users: [CredentialAnswer] }
 
 /// Where a user or a DKIM key is defined.

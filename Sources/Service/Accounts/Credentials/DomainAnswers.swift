@@ -51,6 +51,8 @@ extension DomainsAnswer.Key {
 
 /// The body of the POST requests under `/api/v1/domains`.
 package struct DomainRequest: Codable, Sendable {
+    package enum CodingKeys: CodingKey { case name, subdomains, selector, key, by }
+
     /// Only for adding a domain; the other requests have it in their path.
     package var name: String?
     package var subdomains: Bool?

@@ -10,9 +10,9 @@ internal import Relay
 internal import Submission
 
 /// The response to removing a key or a user.
-package struct RemovedCredential: Encodable, Sendable {
-    var done = true
-    var text: String
+package struct RemovedCredential: Codable, Sendable {
+    package var done = true
+    package var text: String
     var silent: [String] = []
     var queued = 0, held = 0
     /// The ids of the unfinished broadcasts.

@@ -1,7 +1,6 @@
 internal import EventLoop
 internal import FoundationEssentials
-package import HTTP
-internal import MailHistory
+package import MailHistory
 internal import Node
 package import NodeServices
 internal import Primitives
@@ -10,10 +9,8 @@ internal import Primitives
 ///
 /// In a large cluster, a new entry is pushed only to its key's home nodes, which the other nodes query (`NodeKeyLookups.swift`).
 extension SendingBackend {
-    private static let path = "/api/v1/requests"
-
     func sendToPeers(_ entry: StoredResponse) async {
-        let request = HTTPRequest(method: "POST", path: Self.path, body: HTTPResponse.json([entry]).body)
+        let request = Endpoints.storeResponses.request([entry])
         if let holders = await holders(of: entry.name) {
             _ = await services.askPeers(request, holders.homes + holders.subscribers, PeerTimeout.listing)
         } else {
@@ -23,26 +20,27 @@ extension SendingBackend {
 
     func findAtHomeNodes(_ name: String) async -> StoredResponse? {
         guard let homes = await holders(of: name)?.homes else { return nil }
-        let request = HTTPRequest(method: "GET", path: "\(Self.path)/\(name)")
+        let request = Endpoints.storedResponse[name].request()
         var answers = await services.askPeers(request, homes, PeerTimeout.glance)
         return answers.decoded(as: StoredResponse.self).first?.answer
     }
 
-    package func findEntryHere(_ request: HTTPRequest) async -> HTTPResponse {
-        await services.idempotencyLog.find(request.parameter).map { .json($0) } ?? .error(404, "no such entry")
+    package func findEntryHere(_ name: String) async throws(ServiceError) -> StoredResponse {
+        guard let entry = await services.idempotencyLog.find(name) else {
+            throw ServiceError("no such entry", .notFound)
+        }
+        return entry
     }
 
-    package func storeRequests(_ request: HTTPRequest) async throws -> HTTPResponse {
-        let entries = try JSONDecoder().decode([StoredResponse].self, from: Data(request.body))
+    package func storeRequests(_ entries: [StoredResponse]) async {
         await services.idempotencyLog.add(entries, erasures: services.relay.mail?.erasures)
-        return .text("")
     }
 
-    package func listRequests(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+    package func listRequests(_ request: RoutedRequest) async throws(ServiceError) -> [StoredResponse] {
         guard let since = request.value("since").flatMap({ Int64($0) }) else {
             throw ServiceError("since: expected milliseconds since 1970")
         }
-        return await .json(services.idempotencyLog.entries(since: WallTime(milliseconds: since)))
+        return await services.idempotencyLog.entries(since: WallTime(milliseconds: since))
     }
 
     /// Fetches the entries that this node missed while it was down, lost with its disk, or never got because it is not a home node.
@@ -53,9 +51,8 @@ extension SendingBackend {
             WallTime(milliseconds: $0.at) + .hours(-1)
         }
         let query = [(name: "since", value: "\(max(newest ?? dayAgo, dayAgo).milliseconds)")]
-        var peers = await services.askPeers(
-            HTTPRequest(method: "GET", path: Self.path, query: query), timeout: PeerTimeout.listing)
-        let entries = peers.decoded(as: [StoredResponse].self).flatMap(\.answer)
+        let peers = await services.gather(Endpoints.storedResponses.query(query), timeout: PeerTimeout.listing)
+        let entries = peers.responses.flatMap(\.answer)
         if !entries.isEmpty { await services.idempotencyLog.add(entries, erasures: services.relay.mail?.erasures) }
     }
 }

@@ -1,12 +1,11 @@
 internal import AdminTypes
-internal import HTTP
 internal import MailHistory
 internal import NodeServices
 internal import Primitives
 
 /// The audit log. Every node stores all of it, but a query asks the others too, in case this node is behind.
 extension AdminAPI {
-    func auditEntries(_ request: HTTPRequest) async throws(ServiceError) -> AuditAnswer {
+    func auditEntries(_ request: RoutedRequest) async throws(ServiceError) -> AuditAnswer {
         var query = AuditLog.Query()
         let now = await services.state.time()
         for (name, value) in request.query {
@@ -20,11 +19,18 @@ extension AdminAPI {
             }
         }
         query.limit = try request.limit(otherwise: 100)
+        return try await auditEntries(matching: query, parameters: request.query, reach: reach(request))
+    }
+
+    /// - Parameter parameters: The same query as it is sent to peers.
+    func auditEntries(matching query: AuditLog.Query, parameters: [(name: String, value: String)], reach: Reach)
+        async throws(ServiceError) -> AuditAnswer
+    {
         var answer = AuditAnswer(entries: try await services.audit.find(query).fromAudit(), silent: [])
-        guard !isLocal(request) else { return answer }
-        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+        guard reach == .cluster else { return answer }
+        let peers = await services.gather(Endpoints.audit.query(parameters), timeout: PeerTimeout.listing)
         var known = Set(answer.entries.map(\.id))
-        for (_, other) in peers.decoded(as: AuditAnswer.self) {
+        for (_, other) in peers.responses {
             answer.entries += other.entries.filter { known.insert($0.id).inserted }
         }
         answer.entries = Array(answer.entries.sorted { $0.id > $1.id }.prefix(query.limit))

@@ -1,12 +1,11 @@
 internal import AdminTypes
 internal import ClusterStatus
 internal import FoundationEssentials
-internal import HTTP
 internal import NodeServices
 internal import Primitives
 
 extension AdminAPI {
-    func salvagePlan(_ request: HTTPRequest) async -> SalvageAnswer {
+    func salvagePlan(_ request: RoutedRequest) async -> SalvageAnswer {
         let status = await status(request)
         let stuck = status.journals.filter(\.hasLostMajority)
         let ids = Set(stuck.compactMap { ULID(text: $0.id).map { JournalID($0) } })
@@ -14,17 +13,16 @@ extension AdminAPI {
         return SalvageAnswer(status, stuck: stuck, uncertain: uncertain.map(\.description))
     }
 
-    func salvage(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let asked: SalvageRequest = try request.json(like: #"{"lost": [{"node", "disk"}]}, as returned by GET"#)
+    func salvage(_ request: RoutedRequest, _ body: SalvageRequest) async throws(ServiceError) -> DoneAnswer {
         let plan = await salvagePlan(request)
         guard !plan.lost.isEmpty else {
             throw ServiceError("nothing to salvage: every journal has a majority of its copies", .conflict)
         }
-        guard Set(plan.lost.map(\.disk)) == Set(asked.lost.map(\.disk)) else {
+        guard Set(plan.lost.map(\.disk)) == Set(body.lost.map(\.disk)) else {
             throw ServiceError(
                 "the set of missing copies has changed since the plan was made; review it again", .conflict)
         }
-        let disks = asked.lost.compactMap { lost in
+        let disks = body.lost.compactMap { lost in
             ULID(text: lost.disk).map { ReplicaID(node: lost.node, disk: DiskID($0)) }
         }
         try await confirm(

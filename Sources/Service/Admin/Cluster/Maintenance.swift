@@ -2,7 +2,6 @@ internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
 internal import FoundationEssentials
-internal import HTTP
 internal import Node
 internal import NodeServices
 internal import Primitives
@@ -13,16 +12,17 @@ extension AdminAPI {
     // MARK: Nodes
 
     /// Whether the node can be drained safely, and what work it has in flight.
-    func drainCheck(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DrainCheckAnswer {
+    func drainCheck(_ node: String, _ request: RoutedRequest) async throws(ServiceError) -> DrainCheckAnswer {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
         return DrainCheckAnswer(found, status)
     }
 
-    func drain(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+    func drain(_ node: String, _ request: RoutedRequest, _ body: DrainRequest) async throws(ServiceError) -> DoneAnswer
+    {
         let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
-        let timeout = try drainTimeout(request)
+        let timeout = body.timeout
         guard !status.drainedNodes.contains(node) || timeout != nil && found.drain != nil else {
             return DoneAnswer(text: "\(node) is \(found.state); a drain was already requested")
         }
@@ -31,26 +31,7 @@ extension AdminAPI {
         return DoneAnswer(text: "\(node) is handing over its journals")
     }
 
-    private func drainTimeout(_ request: HTTPRequest) throws(ServiceError) -> String? {
-        struct Body: Decodable { var timeout: String? }
-        let refusal = ServiceError("timeout: expected a duration from 1s to 24h, such as 5m")
-        let text: String?
-        do {
-            text = try JSONDecoder().decode(Body.self, from: Data(request.body)).timeout
-        } catch DecodingError.typeMismatch(_, let context) where !context.codingPath.isEmpty {
-            throw refusal
-        } catch {
-            // The body is optional.
-            return nil
-        }
-        guard let text else { return nil }
-        guard text.utf8.count <= 32, let timeout = Duration(text: text),
-            (Duration.seconds(1)...Duration.hours(24)).contains(timeout)
-        else { throw refusal }
-        return text
-    }
-
-    func resume(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+    func resume(_ node: String, _ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await status(request)
         // Resuming only removes the drain's cluster record, so it also works for a node that is down or unknown.
         guard status.drainedNodes.contains(node) else {
@@ -67,8 +48,10 @@ extension AdminAPI {
     }
 
     /// Takes the next step of a node's removal. The client repeats the request until `done` is true.
-    func remove(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let (status, body) = (await status(request), try commandBody(request))
+    func remove(_ node: String, _ request: RoutedRequest, _ body: NodeRemovalRequest) async throws(ServiceError)
+        -> DoneAnswer
+    {
+        let status = await status(request)
         guard let found = status.nodes.first(where: { $0.name == node }) else {
             guard await wasForgotten(node) else { throw AdminAPI.unknown(node, status) }
             return DoneAnswer(text: "\(node) was already removed")
@@ -100,11 +83,12 @@ extension AdminAPI {
     }
 
     /// Removes a node that is gone, so that the others stop waiting for it.
-    func forget(_ node: String, _ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
+    func forget(_ node: String, _ request: RoutedRequest, _ body: ForgetRequest) async throws(ServiceError)
+        -> DoneAnswer
+    {
         let status = await status(request)
         guard status.nodes.contains(where: { $0.name == node }) else { throw AdminAPI.unknown(node, status) }
-        // Released clients may send any body.
-        let acceptsLoss = (try? commandBody(request))?.acceptLoss == true
+        let acceptsLoss = body.acceptLoss == true
         if let objection = MembershipGuard(status).objection(toForgetting: node, acceptsLoss: acceptsLoss) {
             throw ServiceError(objection, .conflict)
         }
@@ -121,17 +105,12 @@ extension AdminAPI {
         await !services.records.records(prefix: Node.prefixOfForgottenDisks(of: node)).isEmpty
     }
 
-    private func commandBody(_ request: HTTPRequest) throws(ServiceError) -> CommandBody {
-        request.body.isEmpty ? CommandBody() : try request.json(like: #"{"with": ["b"], "reason": "too many hosts"}"#)
-    }
-
     // MARK: The cluster
 
     /// Lets nodes write frames, records and messages of the requested format version. Older binaries cannot run afterwards, so
     /// every member must have announced that it supports the version.
-    func finalize(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let body = try? JSONDecoder().decode(CommandBody.self, from: Data(request.body))
-        guard let version = body?.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
+    func finalize(_ request: RoutedRequest, _ body: FinalizeRequest) async throws(ServiceError) -> DoneAnswer {
+        guard let version = body.version.flatMap({ UInt32(exactly: $0) }), version > 0 else {
             throw ServiceError("expected {\"version\": NUMBER}")
         }
         try await confirm(
@@ -141,7 +120,7 @@ extension AdminAPI {
     }
 
     func switchUpstream(
-        _ name: String, isOn: Bool, _ request: HTTPRequest
+        _ name: String, isOn: Bool, _ request: RoutedRequest
     ) async throws(ServiceError) -> UpstreamsAnswer {
         let status = await status(request)
         // An upstream that was removed from the configuration may still be marked as disabled, so allow enabling it.
@@ -157,9 +136,8 @@ extension AdminAPI {
     // MARK: Records
 
     /// The value of a command's record: its author, time and reason.
-    private func value(_ request: HTTPRequest, _ status: StatusAnswer, timeout: String? = nil) -> [UInt8] {
-        let (by, reason) = request.attribution
-        var words = ["by": by, "at": status.time, "reason": reason]
+    private func value(_ request: RoutedRequest, _ status: StatusAnswer, timeout: String? = nil) -> [UInt8] {
+        var words = ["by": request.by, "at": status.time, "reason": request.reason]
         words["timeout"] = timeout
         let encoder = JSONEncoder()
         encoder.outputFormatting = [.sortedKeys, .withoutEscapingSlashes]

@@ -7,36 +7,9 @@ internal import Primitives
 
 /// The routes for the cluster's status and events.
 extension AdminAPI {
-    /// The status of all nodes, within a second (`commands.md`, 'baton status'). A peer gets only this node's unmerged report.
-    func status(_ request: HTTPRequest) async -> StatusAnswer {
-        let (status, facts) = await (features.status(), services.state.facts())
-        var own = StatusAnswer(status, facts)
-        own.nodes[0].history = services.history.map {
-            features.replicator.progress(Membership(status, me: facts.name).others, $0)
-        }
-        if isPeer {
-            if status.versions.mayWrite(2) { own.groupJournals() }
-            return own
-        }
-        guard !isLocal(request) else { return StatusMerge(own).answer }
-        let question = HTTPRequest(method: "GET", path: "/api/v1/status")
-        let now = await services.state.systemTime()
-        let peers = await services.askPeers(question, Membership(status, me: facts.name).others, PeerTimeout.glance)
-        var answered = peers
-        let reports = answered.decoded(as: StatusAnswer.self)
-        var offsets: [String: Double] = [:]
-        for (node, report) in reports {
-            guard let time = WallTime(rfc3339: report.time) else { continue }
-            // Assume that the peer read its clock halfway between request and response.
-            let took = peers.answers.first { $0.node == node }?.took ?? .zero
-            let correction = report.nodes.first { $0.name == node }?.clockCorrectionSeconds ?? 0
-            offsets[node] = (time - (now + took / 2)).inSeconds - correction
-        }
-        var all = StatusMerge(
-            own, others: reports.map(\.answer), silent: answered.silent, clockOffsets: offsets
-        ).answer
-        all.peers = nil
-        return all
+    /// A peer gets only this node's unmerged report.
+    func status(_ request: RoutedRequest) async -> StatusAnswer {
+        isPeer ? await features.reportForPeer() : await features.clusterStatus(reach: reach(request))
     }
 
     /// The cluster's status from this node's knowledge alone, without requests to peers, for `/readyz` and metrics.
@@ -44,12 +17,12 @@ extension AdminAPI {
         StatusMerge(StatusAnswer(status, facts), clockOffsets: clocks).answer
     }
 
-    func upstreams(_ request: HTTPRequest) async -> UpstreamsAnswer {
+    func upstreams(_ request: RoutedRequest) async -> UpstreamsAnswer {
         let status = await status(request)
         return UpstreamsAnswer(upstreams: status.upstreams, silent: status.silent)
     }
 
-    func upstream(_ name: String, _ request: HTTPRequest) async throws(ServiceError) -> UpstreamStatus {
+    func upstream(_ name: String, _ request: RoutedRequest) async throws(ServiceError) -> UpstreamStatus {
         guard let found = await upstreams(request).upstreams.first(where: { $0.name == name }) else {
             throw ServiceError("no upstream is named \(name)", .notFound)
         }
@@ -57,14 +30,14 @@ extension AdminAPI {
     }
 
     /// The cluster events of all nodes, oldest first. The parameter `after` is the cursor from an earlier response.
-    func events(_ request: HTTPRequest) async throws(ServiceError) -> EventsAnswer {
+    func events(_ request: RoutedRequest) async throws(ServiceError) -> EventsAnswer {
         let me = await services.state.facts().name
         let after = try AdminAPI.cursor(request.value("after") ?? "")
         let own = await features.node.events(after: after[me] ?? 0)
         var all = EventsAnswer(events: own, cursor: "", silent: [])
         if !isLocal(request) {
-            var peers = await services.askPeers(request, timeout: PeerTimeout.glance)
-            for (_, answer) in peers.decoded(as: EventsAnswer.self) { all.events += answer.events }
+            let peers = await services.gather(Endpoints.clusterEvents.query(request.query), timeout: PeerTimeout.glance)
+            for (_, answer) in peers.responses { all.events += answer.events }
             all.silent = peers.silent
         }
         all.events.sort { ($0.time, $0.node, $0.sequence) < ($1.time, $1.node, $1.sequence) }
@@ -91,14 +64,54 @@ extension AdminAPI {
     }
 }
 
+extension Features {
+    /// The status of all nodes, within a second (`commands.md`, 'baton status').
+    func clusterStatus(reach: Reach) async -> StatusAnswer {
+        let (own, members) = await ownReport(status())
+        guard reach == .cluster else { return StatusMerge(own).answer }
+        let now = await services.state.systemTime()
+        let peers = await services.askPeers(Endpoints.status.request(), members, PeerTimeout.glance)
+        var answered = peers
+        let reports = answered.decoded(as: StatusAnswer.self)
+        var offsets: [String: Double] = [:]
+        for (node, report) in reports {
+            guard let time = WallTime(rfc3339: report.time) else { continue }
+            // Assume that the peer read its clock halfway between request and response.
+            let took = peers.answers.first { $0.node == node }?.took ?? .zero
+            let correction = report.nodes.first { $0.name == node }?.clockCorrectionSeconds ?? 0
+            offsets[node] = (time - (now + took / 2)).inSeconds - correction
+        }
+        var all = StatusMerge(
+            own, others: reports.map(\.answer), silent: answered.silent, clockOffsets: offsets
+        ).answer
+        all.peers = nil
+        return all
+    }
+
+    fileprivate func reportForPeer() async -> StatusAnswer {
+        let status = await status()
+        var report = await ownReport(status).report
+        if status.versions.mayWrite(2) { report.groupJournals() }
+        return report
+    }
+
+    private func ownReport(_ status: NodeStatus) async -> (report: StatusAnswer, otherNodes: [Membership.Member]) {
+        let facts = await services.state.facts()
+        let members = Membership(status, me: facts.name).others
+        var report = StatusAnswer(status, facts)
+        report.nodes[0].history = services.history.map { replicator.progress(members, $0) }
+        return (report, members)
+    }
+}
+
 extension NodeServices {
     /// How far each peer's clock is ahead, in seconds. Measured at each scrape, with a short timeout.
     func clockOffsets(_ status: NodeStatus, _ facts: NodeFacts) async -> [String: Double] {
         guard !status.peers.isEmpty else { return [:] }
-        let question = HTTPRequest(method: "GET", path: "/api/v1/time")
         // Read the clock just before the request, because the time in `status` is already stale.
         let now = await state.systemTime()
-        let peers = await askPeers(question, Membership(status, me: facts.name).others, .milliseconds(300))
+        let peers = await askPeers(
+            Endpoints.time.request(), Membership(status, me: facts.name).others, .milliseconds(300))
         var offsets: [String: Double] = [:]
         for one in peers.answers where one.response.status == 200 {
             let text = String(decoding: one.response.body, as: UTF8.self).filter { $0 != "\n" }

@@ -1,5 +1,4 @@
 internal import AdminTypes
-internal import HTTP
 internal import Node
 internal import NodeServices
 internal import Primitives
@@ -7,7 +6,7 @@ internal import Routing
 internal import SMTP
 
 extension AdminAPI {
-    func explain(_ request: HTTPRequest) async throws(ServiceError) -> ExplainAnswer {
+    func explain(_ request: RoutedRequest) async throws(ServiceError) -> ExplainAnswer {
         let (subject, from) = try AdminAPI.subject(request.query)
         return await ExplainAnswer(
             features.node.explain(subject), from: from, to: subject.recipient.description,
@@ -60,7 +59,7 @@ extension AdminAPI {
         return (RouteSubject(sender: sender, recipient: recipient, facts: facts), from)
     }
 
-    func trust(_ upstream: String, _ request: HTTPRequest) async throws(ServiceError) -> TrustAnswer {
+    func trust(_ upstream: String, _ request: RoutedRequest) async throws(ServiceError) -> TrustAnswer {
         let provider = request.value("at")
         guard let found = await features.node.trust(of: upstream, at: provider) else {
             if await features.node.trust(of: upstream, at: nil) == nil {
@@ -72,7 +71,7 @@ extension AdminAPI {
     }
 
     /// Returns the upstreams' trust after the reset.
-    func resetTrust(_ upstream: String?, _ request: HTTPRequest) async throws(ServiceError) -> [TrustAnswer] {
+    func resetTrust(_ upstream: String?, _ request: RoutedRequest) async throws(ServiceError) -> [TrustAnswer] {
         let provider = request.value("at")
         var names = [upstream].compactMap(\.self)
         if upstream == nil { names = await services.state.status().upstreams.map(\.name) }
@@ -81,8 +80,8 @@ extension AdminAPI {
         await features.node.resetTrust(of: upstream, at: provider)
         // Gossip spreads the reset of trust, but each node has to clear its own recent results.
         if !isLocal(request) {
-            let forwarded = HTTPRequest(method: "POST", path: request.path, query: request.query)
-            _ = await services.askPeers(forwarded, timeout: PeerTimeout.command)
+            let endpoint = upstream.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
+            _ = await services.gather(endpoint.query(request.query), timeout: PeerTimeout.command)
         }
         await audit(.init((upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
         var answers: [TrustAnswer] = []

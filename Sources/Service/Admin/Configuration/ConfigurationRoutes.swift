@@ -16,7 +16,7 @@ extension AdminAPI {
         return files
     }
 
-    func reload(_ request: HTTPRequest) async throws(ServiceError) -> ReloadAnswer {
+    func reload(_ request: RoutedRequest) async throws(ServiceError) -> ReloadAnswer {
         if isPeer { throw ServiceError("a node cannot be reloaded by another node", .forbidden) }
         switch try await configurationFiles().reload() {
         case .success(let outcome):
@@ -28,7 +28,8 @@ extension AdminAPI {
         }
     }
 
-    func changeConfiguration(_ action: ConfigurationStep.Action, _ request: HTTPRequest) async throws
+    func changeConfiguration(_ action: ConfigurationStep.Action, _ request: RoutedRequest, _ body: ConfigurationRequest)
+        async throws
         -> ConfigurationAnswer
     {
         switch (scope, action) {
@@ -37,13 +38,11 @@ extension AdminAPI {
             throw ServiceError(
                 "a configuration can name any file, so this works only over a node's local admin socket", .forbidden)
         }
-        let body: ConfigurationRequest = request.body.isEmpty ? .init() : try request.json(like: #"{"dryRun": true}"#)
         let files = try configurationFiles()
         var step = ConfigurationStep(action: action, origin: files.node)
         if action != .reload {
-            var peers = await services.askPeers(
-                .init(method: "GET", path: "/api/v1/config/revision"), timeout: .seconds(3))
-            step.revision = peers.decoded(as: ConfigurationRevision.self).map(\.answer).reduce(await files.revision) {
+            let peers = await services.gather(Endpoints.configurationRevision, timeout: .seconds(3))
+            step.revision = peers.responses.map(\.answer).reduce(await files.revision) {
                 $1.number > $0.number ? $1 : $0
             }
         }
@@ -64,7 +63,7 @@ extension AdminAPI {
     }
 
     private func coordinate(
-        _ check: ConfigurationStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest, _ request: HTTPRequest
+        _ check: ConfigurationStep, _ files: ConfigurationFiles, _ body: ConfigurationRequest, _ request: RoutedRequest
     ) async -> ConfigurationAnswer {
         let members = await services.otherNodes()
         let checked = await ConfigurationAnswer(nodes: perform(check, files, on: members))
@@ -84,8 +83,7 @@ extension AdminAPI {
     private func perform(_ step: ConfigurationStep, _ files: ConfigurationFiles, on members: [Membership.Member]) async
         -> [ConfigurationAnswer.Node]
     {
-        var request = HTTPRequest(method: "POST", path: "/api/v1/config/step")
-        request.body = HTTPResponse.json(step).body
+        let request = Endpoints.configurationStep.request(step)
         async let own = files.perform(step, step.action == .apply ? files.offered[step.revision.digest] : nil)
         let peers = await services.askPeers(request, members, files.stepTimeout)
         let others: [ConfigurationAnswer.Node] = peers.answers.map { peer in
@@ -95,12 +93,10 @@ extension AdminAPI {
     }
 
     /// Performs a step for a peer. Fetches the configuration from that peer, because a request between nodes is too small for it.
-    func performConfigurationStep(_ request: HTTPRequest) async throws -> ConfigurationAnswer.Node {
-        let (step, files): (ConfigurationStep, _) = try (request.json(like: "a step"), configurationFiles())
+    func performConfigurationStep(_ step: ConfigurationStep) async throws -> ConfigurationAnswer.Node {
+        let files = try configurationFiles()
         guard step.action == .apply else { return await files.perform(step, nil) }
-        let fetch = HTTPRequest(method: "GET", path: "/api/v1/config/offer")
-        let offered: [String: ConfigurationSnapshot]? = await services.ask(
-            step.origin, fetch, timeout: PeerTimeout.command)?.decode()
+        let offered = await services.call(Endpoints.configurationOffer, on: step.origin, timeout: PeerTimeout.command)
         guard let new = offered?[step.revision.digest] else {
             return .init(files.node, .missed, error: "it could not fetch the configuration from \(step.origin)")
         }

@@ -1,20 +1,17 @@
 internal import AdminTypes
 internal import ClusterStatus
-internal import HTTP
 internal import NodeServices
 internal import Primitives
 
 /// `baton doctor`: each node checks its own machine and connections (`MachineExamination`). Clocks are compared with
 /// the clock of the node that received the request.
 extension AdminAPI {
-    func examination(_ request: HTTPRequest) async -> ExaminationAnswer {
+    func examination(_ request: RoutedRequest) async -> ExaminationAnswer {
         let own = await features.node.examine() + features.examination.dnsLines()
         guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
-        let members = await services.otherNodes()
-        let question = HTTPRequest(method: "GET", path: "/api/v1/examination")
-        var peers = await services.askPeers(question, members, PeerTimeout.examination)
-        let others = peers.decoded(as: ExaminationAnswer.self).flatMap(\.answer.lines)
-        let all = await self.status(HTTPRequest(method: "GET", path: "/api/v1/status"))
+        let peers = await services.gather(Endpoints.examination, timeout: PeerTimeout.examination)
+        let others = peers.responses.flatMap(\.answer.lines)
+        let all = await features.clusterStatus(reach: .cluster)
         let lines =
             own + others + AdminAPI.clocks(all)
             + peers.silent.map { silent in

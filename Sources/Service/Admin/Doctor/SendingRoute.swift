@@ -1,19 +1,18 @@
 internal import AdminTypes
 internal import Configuration
-internal import HTTP
 internal import NodeServices
 internal import Primitives
 internal import SMTP
 
 extension AdminAPI {
-    func sending(_ request: HTTPRequest) async throws(ServiceError) -> SendingAnswer {
+    func sending(_ request: RoutedRequest) async throws(ServiceError) -> SendingAnswer {
         guard let domain = request.value("domain"), !domain.isEmpty else {
             throw ServiceError("expected domain=DOMAIN")
         }
         let own = await features.node.sending(of: domain.lowercased()).map { [$0] } ?? []
         guard !isLocal(request) else { return SendingAnswer(nodes: own, silent: []) }
-        var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
-        let others = peers.decoded(as: SendingAnswer.self).flatMap(\.answer.nodes)
+        let peers = await services.gather(Endpoints.sending.query(request.query), timeout: PeerTimeout.listing)
+        let others = peers.responses.flatMap(\.answer.nodes)
         var answer = SendingAnswer(nodes: (own + others).sorted { $0.name < $1.name }, silent: peers.silent)
         let pending = await services.relay.managedKeys().filter {
             $0.state == .pending && $0.key.domain == domain.lowercased()

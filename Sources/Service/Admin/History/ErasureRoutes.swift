@@ -1,7 +1,7 @@
 internal import Cluster
 internal import ClusterStatus
-internal import HTTP
 internal import History
+internal import MailHistory
 internal import Node
 internal import NodeServices
 internal import Primitives
@@ -10,17 +10,16 @@ internal import SMTP
 
 /// Erases an address from the message history and the contact lists, and reports which other features still store it.
 extension AdminAPI {
-    func erase(_ request: HTTPRequest) async throws(ServiceError) -> EraseAnswer {
-        let asked: EraseRequest = try request.json(like: #"{"address": "ann@example.net"}"#)
+    func erase(_ request: RoutedRequest, _ body: EraseRequest) async throws(ServiceError) -> EraseAnswer {
         var answer = try await history(request).erase(
-            asked, at: isPeer ? request.time("at") : nil, key: isPeer ? request.value("key") : nil,
+            body, at: isPeer ? request.time("at") : nil, key: isPeer ? request.value("key") : nil,
             for: caller(request),
             eraseContacts: campaigns(request).erase)
         if isPeer { answer.rewritesFiles = true }
         guard !isLocal(request) else { return answer }
         // Search for the address after erasing, because the reason in the erasure's own audit entry may contain it.
         answer.remains =
-            try await remains(of: Parse.mailbox(asked.address, "address"), caller(request)) + answer.remains
+            try await remains(of: Parse.mailbox(body.address, "address"), caller(request)) + answer.remains
         return answer
     }
 
@@ -78,9 +77,11 @@ extension AdminAPI {
             remains.append("a rule for future mail: baton queue suspend --list")
         }
         remains += await look(in: "the audit log") { () throws(ServiceError) in
-            let query = [(name: "text", value: address), (name: "limit", value: "\(RequestLimits.listed)")]
-            let count = try await auditEntries(HTTPRequest(method: "GET", path: "/api/v1/audit", query: query)).entries
-                .count
+            var query = AuditLog.Query()
+            query.text = address
+            query.limit = RequestLimits.listed
+            let parameters = [(name: "text", value: address), (name: "limit", value: "\(query.limit)")]
+            let count = try await auditEntries(matching: query, parameters: parameters, reach: .cluster).entries.count
             return count == 0 ? nil : "\(count) audit entries, kept for 400 days: baton audit \(quoted)"
         }
         return remains

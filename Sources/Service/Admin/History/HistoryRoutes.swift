@@ -1,4 +1,3 @@
-internal import HTTP
 internal import History
 internal import MailHistory
 internal import NodeServices
@@ -9,7 +8,7 @@ internal import Routing
 extension AdminAPI {
     private static let maximumFilledRows: Int64 = 10_000
 
-    func findMail(_ request: HTTPRequest) async throws(ServiceError) -> FindAnswer {
+    func findMail(_ request: RoutedRequest) async throws(ServiceError) -> FindAnswer {
         if let list = request.value("ids"), isLocal(request) {
             let rows = try await services.history?.find(named: (request.value("rows") ?? list).split(bytes: ","))
             return FindAnswer(mail: rows ?? [])
@@ -17,7 +16,7 @@ extension AdminAPI {
         return try await history(request).mail(mailQuery(request), parameters: request.query)
     }
 
-    func mailQuery(_ request: HTTPRequest) async throws(ServiceError) -> MailQuery {
+    func mailQuery(_ request: RoutedRequest) async throws(ServiceError) -> MailQuery {
         var query = MailQuery()
         let now = await services.state.time()
         for (name, value) in request.query {
@@ -64,14 +63,14 @@ extension AdminAPI {
         return query
     }
 
-    func report(_ request: HTTPRequest) async throws(ServiceError) -> ReportAnswer {
+    func report(_ request: RoutedRequest) async throws(ServiceError) -> ReportAnswer {
         var query = try await reportQuery(request)
         if isPeer { return try await history(request).totals(query) }
         query.links = mayOperate(request) ? .whole : .origins
         return try await history(request).report(query, compares: request.value("compare") != nil)
     }
 
-    private func reportQuery(_ request: HTTPRequest) async throws(ServiceError) -> ReportQuery {
+    private func reportQuery(_ request: RoutedRequest) async throws(ServiceError) -> ReportQuery {
         let now = await services.state.time()
         var query = ReportQuery(since: now + .days(-30), until: now)
         for (name, value) in request.query {
@@ -140,6 +139,6 @@ extension AdminAPI {
     }
 }
 
-extension HTTPRequest {
+extension RoutedRequest {
     func time(_ name: String) -> WallTime? { value(name).flatMap { WallTime(rfc3339: $0) } }
 }

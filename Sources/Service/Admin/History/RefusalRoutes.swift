@@ -1,5 +1,4 @@
 internal import Accounts
-internal import HTTP
 internal import History
 internal import MailHistory
 internal import NodeServices
@@ -9,8 +8,8 @@ internal import Submission
 
 /// Adds refused mail to searches and reports. Refusals are replicated to every node, so they are read locally.
 extension AdminAPI {
-    func findWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {
-        if isLocal(request) { return try await findMail(request) }
+    func findWithRefusals(_ request: RoutedRequest) async throws(ServiceError) -> WithRefusals<FindAnswer> {
+        if isLocal(request) { return try await WithRefusals(findMail(request)) }
         var request = request
         let isOnlyRefused = request.value("state") == "refused"
         if isOnlyRefused { request.query.removeAll { $0.name == "state" } }
@@ -39,7 +38,7 @@ extension AdminAPI {
             notes.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
         }
         if answer.mail.isEmpty, refused.isEmpty { notes += await obstacles(to: query, since: answer.since) }
-        return Combined(
+        return WithRefusals(
             answer, RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(query.limit)), notes: notes))
     }
 
@@ -75,12 +74,12 @@ extension AdminAPI {
         return "no key or user is named \(name); see baton key list and baton user list"
     }
 
-    func reportWithRefusals(_ request: HTTPRequest) async throws(ServiceError) -> any Encodable {
+    func reportWithRefusals(_ request: RoutedRequest) async throws(ServiceError) -> WithRefusals<ReportAnswer> {
         let answer = try await report(request)
         // Omit refusals if the report cannot cover them: they have no provider, upstream or tag, and are counted by the hour.
         guard !isPeer, answer.by != "minute", ["provider", "upstream", "tag"].allSatisfy({ request.value($0) == nil }),
             let since = WallTime(rfc3339: answer.since), let until = WallTime(rfc3339: answer.until)
-        else { return answer }
+        else { return WithRefusals(answer) }
         var totals: [String: RefusedMail] = [:]
         do throws(ServiceError) {
             try await SenderLog(services).scan(.totals, since: since, until: until + .milliseconds(-1)) { total in
@@ -91,9 +90,9 @@ extension AdminAPI {
                 return true
             }
         } catch {
-            return Combined(answer, RefusalAnswer([], notes: ["refused mail is missing: \(error)"]))
+            return WithRefusals(answer, RefusalAnswer([], notes: ["refused mail is missing: \(error)"]))
         }
-        return Combined(answer, RefusalAnswer(totals.values.sorted { ($1.count, $0.name) < ($0.count, $1.name) }))
+        return WithRefusals(answer, RefusalAnswer(totals.values.sorted { ($1.count, $0.name) < ($0.count, $1.name) }))
     }
 }
 
@@ -114,13 +113,4 @@ extension MailQuery {
         return matches(to, mail.recipient) && matches(from, mail.sender)
             && reply.map { "\(mail.code) \(mail.reply)".lowercased().contains(bytes: $0.lowercased()) } != false
     }
-}
-
-/// Encodes several values as one JSON object with all their keys.
-private struct Combined: Encodable {
-    private let parts: [any Encodable]
-
-    init(_ parts: any Encodable...) { self.parts = parts }
-
-    func encode(to encoder: any Encoder) throws { for part in parts { try part.encode(to: encoder) } }
 }

@@ -12,18 +12,17 @@ extension AdminAPI {
     /// This API behind the quarantine's request filter. The quarantine routes are exempt, so that an operator can always use them.
     var guarded: some HTTPService {
         QuarantineGuard(self, services.state.quarantine, stage: "admin") {
-            $0.path.hasPrefix(bytes: "/api/v1/quarantine") ? nil : $0.client
+            $0.path.hasPrefix(bytes: Endpoints.prefix + Endpoints.quarantine.description.path) ? nil : $0.client
         }
     }
 
     func quarantineList() async -> QuarantineAnswer { QuarantineAnswer(items: await quarantined().map { .init($0) }) }
 
-    func quarantinedItem(_ request: HTTPRequest) async throws(ServiceError) -> QuarantineAnswer.Item {
+    func quarantinedItem(_ request: RoutedRequest) async throws(ServiceError) -> QuarantineAnswer.Item {
         .init(try await entry(named: request.parameter))
     }
 
-    func releaseFromQuarantine(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        try request.fields { _ in }
+    func releaseFromQuarantine(_ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
         let entry = try await entry(named: request.parameter)
         try await write(entry.release, of: entry, request)
         let text: String
@@ -42,8 +41,7 @@ extension AdminAPI {
         return DoneAnswer(text: "released: \(entry.name) \(text)")
     }
 
-    func cancelQuarantined(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        try request.fields { _ in }
+    func cancelQuarantined(_ request: RoutedRequest) async throws(ServiceError) -> DoneAnswer {
         let entry = try await entry(named: request.parameter)
         let text: String
         switch entry.item?.kind {
@@ -74,19 +72,19 @@ extension AdminAPI {
         return entry
     }
 
-    private func write(_ records: [RecordWrite], of entry: Quarantine.Entry, _ request: HTTPRequest)
+    private func write(_ records: [RecordWrite], of entry: Quarantine.Entry, _ request: RoutedRequest)
         async throws(ServiceError)
     {
         try await confirm(services.records.write(records, by: ""), as: .init(entry.id.description), request)
     }
 
     /// Returns nil if the action was applied, and otherwise a text that describes the message's state.
-    private func act(_ verb: Command.Verb, onQuarantined id: ULID, _ request: HTTPRequest) async throws(ServiceError)
+    private func act(_ verb: Command.Verb, onQuarantined id: ULID, _ request: RoutedRequest) async throws(ServiceError)
         -> String?
     {
         var action = ActionRequest(verb: verb.rawValue)
         (action.ids, action.by, action.reason) = (
-            [id.description], request.attribution.by, "quarantine \(verb.rawValue)"
+            [id.description], request.by, "quarantine \(verb.rawValue)"
         )
         // Retry, because the message's owner may still be taking over, or may not have seen the release yet.
         for _ in 0..<25 {

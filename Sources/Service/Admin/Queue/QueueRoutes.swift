@@ -1,4 +1,3 @@
-internal import HTTP
 internal import History
 internal import NodeServices
 internal import Primitives
@@ -6,26 +5,25 @@ internal import QueueControl
 
 /// The routes that list, show and act on queued messages.
 extension AdminAPI {
-    func list(_ request: HTTPRequest) async throws(ServiceError) -> QueueListAnswer {
+    func list(_ request: RoutedRequest) async throws(ServiceError) -> QueueListAnswer {
         let after = try request.value("after").map { text throws(ServiceError) in try Parse.id(text, "after") }
         return try await queue(request).list(
             ActionRequest.Filter(query: request.query), ids: request.query.filter { $0.name == "id" }.map(\.value),
             after: after, limit: request.limit(otherwise: 100))
     }
 
-    func act(_ request: HTTPRequest) async throws(ServiceError) -> ActionAnswer {
-        let example = #"{"verb": "retry", "ids": ["01J…"]}"#
-        let asked: ActionRequest = try request.json(like: example)
+    func act(_ request: RoutedRequest, _ body: ActionRequest) async throws(ServiceError) -> ActionAnswer {
         // Reject unknown filter keys, because ignoring a misspelled one would select more mail than intended.
-        if let key = try (request.json(like: example) as FilterKeys).unknown, !(isPeer && key == "sender") {
-            throw ServiceError("filter: unknown key \(key); expected \(FilterKeys.known.joined(separator: ", "))")
+        let known = ActionRequest.Filter.keys
+        if let key = body.filterKeys.first(where: { !known.contains($0) }), !(isPeer && key == "sender") {
+            throw ServiceError("filter: unknown key \(key); expected \(known.joined(separator: ", "))")
         }
-        var answer = try await queue(request).act(asked, for: caller(request))
+        var answer = try await queue(request).act(body, for: caller(request))
         if !isPeer { answer.affected = nil }
         return answer
     }
 
-    func trace(_ prefix: String, _ request: HTTPRequest) async throws(ServiceError) -> TraceAnswer {
+    func trace(_ prefix: String, _ request: RoutedRequest) async throws(ServiceError) -> TraceAnswer {
         let (id, message) = try await identify(prefix, request)
         let (trace, silent) = await queue(request).trace(MessageID(id), showsWholeLinks: mayOperate(request))
         guard var all = trace else {
@@ -43,7 +41,7 @@ extension AdminAPI {
 
     /// Resolves an id's prefix in the queue or, for a finished message, in the history.
     func identify(
-        _ prefix: String, _ request: HTTPRequest
+        _ prefix: String, _ request: RoutedRequest
     ) async throws(ServiceError) -> (id: ULID, message: MessageAnswer?) {
         var whole = ULID(text: prefix)
         var message: MessageAnswer?
@@ -59,18 +57,4 @@ extension AdminAPI {
         }
         return (id, message)
     }
-}
-
-/// The keys of an action's filter as the client wrote them.
-private struct FilterKeys: Decodable {
-    struct AnyValue: Decodable {
-        init(from decoder: any Decoder) {}
-    }
-
-    static let known: [String] = Mirror(reflecting: ActionRequest.Filter()).children.compactMap { $0.label }
-        .filter { $0 != "sender" }
-
-    let filter: [String: AnyValue]?
-
-    var unknown: String? { filter?.keys.sorted().first { !Self.known.contains($0) } }
 }

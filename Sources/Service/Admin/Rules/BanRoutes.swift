@@ -1,6 +1,5 @@
 internal import AdminTypes
 internal import Cluster
-internal import HTTP
 internal import Node
 internal import NodeServices
 internal import Primitives
@@ -12,17 +11,16 @@ extension AdminAPI {
         return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.One($0) })
     }
 
-    func liftBans(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let asked: BansRequest = try request.json(like: #"{"addresses": ["192.0.2.1"]}"#)
-        guard !asked.addresses.isEmpty else { throw ServiceError("addresses: expected at least one") }
+    func liftBans(_ request: RoutedRequest, _ body: BansRequest) async throws(ServiceError) -> DoneAnswer {
+        guard !body.addresses.isEmpty else { throw ServiceError("addresses: expected at least one") }
         let known = Set(await bans().bans.map(\.address))
-        let addresses = known.intersection(asked.addresses).sorted()
-        if let other = asked.addresses.first(where: { !known.contains($0) }), addresses.isEmpty || !Ensure.isRequested {
+        let addresses = known.intersection(body.addresses).sorted()
+        if let other = body.addresses.first(where: { !known.contains($0) }), addresses.isEmpty || !Ensure.isRequested {
             throw ServiceError("\(other) is not banned", .notFound)
         }
         let writes = addresses.map { RecordWrite(key: Ban.prefix + $0, value: nil) }
         try await confirm(
-            services.records.write(writes, by: request.person(asked.by)), as: .init(listing: addresses), request)
-        return DoneAnswer(text: "logins are allowed again from \(asked.addresses.joined(separator: ", "))")
+            services.records.write(writes, by: request.by), as: .init(listing: addresses), request)
+        return DoneAnswer(text: "logins are allowed again from \(body.addresses.joined(separator: ", "))")
     }
 }

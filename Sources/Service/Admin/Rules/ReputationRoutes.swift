@@ -1,7 +1,6 @@
 internal import AdminTypes
 internal import Campaigns
 internal import Cluster
-internal import HTTP
 internal import MailAPI
 internal import Node
 internal import NodeServices
@@ -11,8 +10,8 @@ internal import SMTP
 
 /// Holds on a sender's queued and future mail (ops/docs/reputation.md).
 extension AdminAPI {
-    func holdSender(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let (scope, status, caller) = (try request.senderScope().scope, await services.state.status(), caller(request))
+    func holdSender(_ request: RoutedRequest, _ body: SenderRequest) async throws(ServiceError) -> DoneAnswer {
+        let (scope, status, caller) = (try body.senderScope(), await services.state.status(), caller(request))
         guard status.versions.mayWrite(scope.version) else {
             throw ServiceError(
                 "this hold needs cluster version \(scope.version): \(VersionGate.finalizeCommand)", .conflict)
@@ -31,8 +30,12 @@ extension AdminAPI {
     }
 
     /// Releases or cancels the mail of each hold within the request's scope, and ends these holds.
-    func endSenderHolds(_ verb: Command.Verb, _ request: HTTPRequest) async throws(ServiceError) -> ReputationAnswer {
-        let (asked, isDryRun) = try request.senderScope()
+    func endSenderHolds(_ verb: Command.Verb, _ request: RoutedRequest, _ body: SenderRequest)
+        async throws(ServiceError)
+        -> ReputationAnswer
+    {
+        let asked = try body.senderScope()
+        let isDryRun = body.dryRun == true
         let holds: [(scope: SenderScope, rule: MailRule)] = await services.state.status().rules.compactMap { rule in
             if case .sender(let scope) = rule.subject, asked.contains(scope) { (scope, rule) } else { nil }
         }
@@ -82,7 +85,7 @@ extension AdminAPI {
 
     /// Returns whether the action reached every message.
     private func act(
-        _ verb: Command.Verb, on scopes: [SenderScope], onlyHeld: Bool, isDryRun: Bool, _ request: HTTPRequest,
+        _ verb: Command.Verb, on scopes: [SenderScope], onlyHeld: Bool, isDryRun: Bool, _ request: RoutedRequest,
         _ answer: inout ReputationAnswer
     ) async throws(ServiceError) -> Bool {
         let (queue, caller) = (QueueService(services, reach: .cluster), caller(request))
@@ -116,42 +119,36 @@ extension AdminAPI {
     }
 }
 
-extension HTTPRequest {
-    fileprivate func senderScope() throws(ServiceError) -> (scope: SenderScope, isDryRun: Bool) {
-        var texts: [String: String] = [:]
-        let isDryRun = try fields { fields throws(RequestError) in
-            for name in ["user", "client", "to", "broadcast"] { texts[name] = try fields.text(name) }
-            for name in ["list", "tag", "content", "traffic"] { texts[name] = try fields.nonEmptyText(name) }
-            return try fields.boolean("dryRun") == true
-        }
-        let (user, client, to) = (texts["user"], texts["client"], texts["to"])
+extension SenderRequest {
+    fileprivate func senderScope() throws(ServiceError) -> SenderScope {
         try RequestLimits.check(user, "user", atMost: RequestLimits.name)
-        for name in ["list", "tag"] { try RequestLimits.check(texts[name], name, atMost: RequestLimits.reason) }
+        try RequestLimits.check(list, "list", atMost: RequestLimits.reason)
+        try RequestLimits.check(tag, "tag", atMost: RequestLimits.reason)
         if let to { _ = try Parse.mailbox(to, "to") }
-        let id = try texts["broadcast"].map { text throws(ServiceError) in try Parse.id(text, "broadcast").description }
+        let id = try broadcast.map { text throws(ServiceError) in try Parse.id(text, "broadcast").description }
         guard user == nil || client == nil, to == nil || id == nil,
             var scope = SenderScope(user: user ?? "", client: client ?? "", to: to ?? "", broadcast: id ?? "")
         else {
             throw ServiceError("expected either user or client (an IP address), and at most one of to and broadcast")
         }
-        scope.list = texts["list"]
-        scope.tag = texts["tag"]
+        scope.list = list
+        scope.tag = tag
         if let tags = scope.tag?.split(bytes: ","), !(1...MailCategories.capacity).contains(tags.count) {
             throw ServiceError("tag: expected 1 to \(MailCategories.capacity) tags with commas between them")
         }
-        if let text = texts["content"] {
+        if let text = content {
             guard let hash = UInt32(text, radix: 16), hash != 0 else {
                 throw ServiceError(
                     "content: expected the hash that baton status shows for a loop, got \(text.prefix(100))")
             }
             scope.content = String(hash, radix: 16)
         }
-        if let text = texts["traffic"] {
+        if let text = traffic {
             scope.traffic = SenderScope.Traffic(rawValue: text)
             if scope.traffic == nil {
                 throw ServiceError("traffic: expected bulk or repeated, got \(text.prefix(100))")
             }
         }
-        return (scope, isDryRun)
+        return scope
     }
 }

@@ -1,7 +1,6 @@
 internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
-internal import HTTP
 internal import Node
 internal import NodeServices
 internal import Primitives
@@ -10,18 +9,17 @@ internal import Primitives
 extension AdminAPI {
     func rules() async -> RulesAnswer { RulesAnswer(rules: await services.state.status().rules.map(RuleAnswer.init)) }
 
-    func setRule(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let asked = try AdminAPI.rule(request)
+    func setRule(_ request: RoutedRequest, _ body: RuleRequest) async throws(ServiceError) -> DoneAnswer {
         let status = await services.state.status()
-        let subject = try AdminAPI.subject(asked)
+        let subject = try AdminAPI.subject(body)
         var action: MailRule.Action
-        switch (asked.action, subject) {
+        switch (body.action, subject) {
         case ("reject", .userAt), ("reject", .clientAt):
             throw ServiceError("provider: mail to a single provider can be held, but not rejected")
         case ("reject", _): action = .reject
         case ("hold", _): action = .hold
         case ("redirect", .toDomain):
-            guard let upstream = asked.upstream, !upstream.isEmpty else {
+            guard let upstream = body.upstream, !upstream.isEmpty else {
                 throw ServiceError("upstream: expected the name of an upstream")
             }
             let names = status.upstreams.map(\.name)
@@ -32,11 +30,11 @@ extension AdminAPI {
             action = .redirect(upstream: upstream)
         case ("redirect", _):
             throw ServiceError("redirect: only mail to a recipient domain (toDomain) can be redirected")
-        default: throw ServiceError("action: expected reject, hold or redirect, got \(asked.action)")
+        default: throw ServiceError("action: expected reject, hold or redirect, got \(body.action)")
         }
-        let until = try Parse.end(asked.until, from: status.time)
+        let until = try Parse.end(body.until, from: status.time)
         let rule = MailRule(
-            subject, action, by: request.person(asked.by), reason: asked.reason ?? "", at: status.time, until: until)
+            subject, action, by: request.by, reason: body.reason ?? "", at: status.time, until: until)
         guard rule.key.utf8.count <= ClusterRecords.maximumKey else { throw ServiceError("value: too long") }
         let old = status.rules.first { $0.key == rule.key }
         if Ensure.isRequested, let old,
@@ -48,25 +46,24 @@ extension AdminAPI {
             throw ServiceError("the limit of \(MailRule.maximumCount) rules is reached; remove one first", .conflict)
         }
         var change = AuditedChange(
-            "\(asked.auditSubject) \(asked.action)", verb: asked.action == "redirect" ? "redirect" : "suspend")
+            "\(body.auditSubject) \(body.action)", verb: body.action == "redirect" ? "redirect" : "suspend")
         if case .redirect(let upstream) = action { change.subject += " via \(upstream)" }
         if let until { change.subject += " until \(until.rfc3339)" }
         try await confirm(services.records.write([rule.write], by: rule.by), as: change, request)
         return DoneAnswer(text: AdminAPI.words(rule))
     }
 
-    func removeRule(_ request: HTTPRequest) async throws(ServiceError) -> DoneAnswer {
-        let asked = try AdminAPI.rule(request)
-        let subject = try AdminAPI.subject(asked)
-        let isRedirect = asked.action == "redirect"
+    func removeRule(_ request: RoutedRequest, _ body: RuleRequest) async throws(ServiceError) -> DoneAnswer {
+        let subject = try AdminAPI.subject(body)
+        let isRedirect = body.action == "redirect"
         let key = isRedirect ? MailRule.key(redirecting: subject) : MailRule.key(suspending: subject)
         let what = "mail \(subject.words)"
         guard await services.state.status().rules.contains(where: { $0.key == key }) else {
             throw ServiceError("\(what) is not \(isRedirect ? "redirected" : "suspended or held")", .notFound)
         }
         try await confirm(
-            services.records.write([RecordWrite(key: key, value: nil)], by: request.person(asked.by)),
-            as: .init(asked.auditSubject), request)
+            services.records.write([RecordWrite(key: key, value: nil)], by: request.by),
+            as: .init(body.auditSubject), request)
         return DoneAnswer(text: isRedirect ? "\(what) follows its route again" : "\(what) is accepted again")
     }
 
@@ -80,25 +77,19 @@ extension AdminAPI {
         }
     }
 
-    private static func rule(_ request: HTTPRequest) throws(ServiceError) -> RuleRequest {
-        let asked: RuleRequest = try request.json(
-            like: #"{"mail": "user", "value": "shop", "action": "reject", "until": "7d"}"#)
-        return asked
-    }
-
     /// Normalises the subject to the spelling that lookups use.
-    private static func subject(_ asked: RuleRequest) throws(ServiceError) -> MailRule.Subject {
-        let value = asked.value.lowercased()
-        if let provider = asked.provider?.lowercased() {
-            guard !provider.isEmpty, !provider.contains(bytes: "/"), !asked.value.isEmpty,
-                let subject = MailRule.Subject(asked.mail, asked.value, at: provider)
+    private static func subject(_ body: RuleRequest) throws(ServiceError) -> MailRule.Subject {
+        let value = body.value.lowercased()
+        if let provider = body.provider?.lowercased() {
+            guard !provider.isEmpty, !provider.contains(bytes: "/"), !body.value.isEmpty,
+                let subject = MailRule.Subject(body.mail, body.value, at: provider)
             else { throw ServiceError("provider: valid only with a user or client") }
             return subject
         }
-        switch asked.mail {
+        switch body.mail {
         case "user":
-            guard !asked.value.isEmpty else { throw ServiceError("user: expected a name") }
-            return .user(asked.value)
+            guard !body.value.isEmpty else { throw ServiceError("user: expected a name") }
+            return .user(body.value)
         case "from":
             if value == "<>" { return .from(value) }
             let domain = value.removing(prefix: "@") ?? value
@@ -108,7 +99,7 @@ extension AdminAPI {
             return .from("@" + (try Parse.domain(domain, "from")))
         case "toDomain":
             return .toDomain(try Parse.domain(value.removing(prefix: "@") ?? value, "toDomain"))
-        default: throw ServiceError("mail: expected user, from or toDomain, or client with provider, got \(asked.mail)")
+        default: throw ServiceError("mail: expected user, from or toDomain, or client with provider, got \(body.mail)")
         }
     }
 }

@@ -1,9 +1,8 @@
-internal import HTTP
 internal import NodeServices
 internal import QueueControl
 
 extension AdminAPI {
-    func listSuppressions(_ request: HTTPRequest) async throws(ServiceError) -> SuppressionsAnswer {
+    func listSuppressions(_ request: RoutedRequest) async throws(ServiceError) -> SuppressionsAnswer {
         let now = await services.state.time()
         var filter = SuppressionFilter(now: now)
         var (after, isCounted) = ("", true)

@@ -23,7 +23,6 @@ package struct BroadcastRequest: Encodable, Sendable {
     package init() {}
 }
 
-/// `GET /api/v1/broadcasts/ID`
 package struct BroadcastAnswer: Codable, Sendable {
     package enum State: String, Codable, Sendable { case scheduled, sending, paused, sent, cancelled, interrupted }
 
@@ -71,7 +70,6 @@ package struct BroadcastsAnswer: Codable, Sendable {
     package var next: String?
 }
 
-/// `GET /api/v1/broadcasts/ID/report`
 package struct BroadcastReport: Codable, Sendable {
     package var broadcast: BroadcastAnswer
     package var total: ReportAnswer.Row
@@ -81,7 +79,6 @@ package struct BroadcastReport: Codable, Sendable {
     package var counted: String
 }
 
-/// `POST /api/v1/broadcasts/test`
 package struct BroadcastTest: Codable, Sendable {
     package struct Message: Codable, Sendable {
         package var id, to: String

@@ -1,4 +1,3 @@
-/// `GET /api/v1/lists/NAME`
 package struct ListAnswer: Codable, Sendable {
     package struct Segment: Codable, Sendable {
         package var name: String
@@ -14,7 +13,6 @@ package struct ListAnswer: Codable, Sendable {
     package var segments: [Segment]
 }
 
-/// `GET /api/v1/lists`
 package struct ListsAnswer: Codable, Sendable {
     package var lists: [ListAnswer]
 }
@@ -29,7 +27,6 @@ package struct ContactAnswer: Codable, Sendable {
     package var origin: String?
 }
 
-/// `GET /api/v1/lists/NAME/contacts`
 package struct ContactsAnswer: Codable, Sendable {
     package var contacts: [ContactAnswer]
     /// Pass this as `after` to get the next page; nil on the last page.
@@ -66,7 +63,6 @@ package struct ContactsChange: Codable, Sendable {
     }
 }
 
-/// `GET /api/v1/lists/NAME/preview`
 package struct SegmentPreview: Codable, Sendable {
     /// Nil for the whole list.
     package var filter: String?

@@ -21,7 +21,6 @@ package struct TemplatesAnswer: Codable, Sendable {
     package var templates: [TemplateVersion]
 }
 
-/// `GET /api/v1/templates/NAME`
 package struct TemplateAnswer: Codable, Sendable {
     package var template: TemplateVersion
     package var content: TemplateContent
@@ -31,6 +30,8 @@ package struct TemplateAnswer: Codable, Sendable {
 
 /// The body of the POST requests under `/api/v1/templates`.
 package struct TemplateRequest: Codable, Sendable {
+    package enum CodingKeys: CodingKey { case name, key, ids, tag, content, keep, version, data, by }
+
     package var name: String?
     package var key: String?
     /// Other names of the template. If nil, the new version has the same ones as the previous version.
@@ -55,7 +56,6 @@ package struct SavedTemplate: Codable, Sendable {
     package var warnings: [String]?
 }
 
-/// `POST /api/v1/templates/preview`
 package struct TemplatePreview: Codable, Sendable {
     package var subject, text, html: String?
     /// The first few template variables that had no value.

@@ -1,5 +1,4 @@
-internal import EventStore
-package import HTTP
+package import EventStore
 package import MailEvents
 package import NodeServices
 internal import Relay
@@ -7,8 +6,6 @@ internal import SQLiteDatabase
 
 /// Users' event feeds. A client follows the log of one node, and the other nodes forward its requests to that node.
 extension NodeServices {
-    private static let feedPath = "/api/v1/events/log"
-
     package func feedPage(_ query: FeedQuery, of user: String) async throws(ServiceError) -> FeedPage {
         // Older nodes reject a cursor with positions.
         guard !query.isDescending, query.until == nil, await relay.isActive(version: 3) else {
@@ -19,16 +16,16 @@ extension NodeServices {
         let node = relay.directory.replica.node
         return try await withEvents { events throws(DatabaseError) in
             try await LogFeed(events.log, of: user, on: node).page(query) { position in
-                let request = HTTPRequest(
-                    method: "GET", path: NodeServices.feedPath, query: [("user", user), ("after", "\(position)")])
-                var peers = await askPeers(request, otherNodes().filter { position.isOn($0.name) }, PeerTimeout.listing)
-                return peers.decoded(as: FeedSlice.self).first?.answer
+                let peers = await gather(
+                    Endpoints.feedSlice.query("user", user).query("after", "\(position)"),
+                    from: otherNodes().filter { position.isOn($0.name) }, timeout: PeerTimeout.listing)
+                return peers.responses.first?.answer
             }
         }
     }
 
     /// Responds to another node's request for a part of this node's log.
-    package func feedSlice(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+    package func feedSlice(_ request: RoutedRequest) async throws(ServiceError) -> FeedSlice {
         guard let user = request.value("user"), let position = request.value("after").flatMap({ FeedPosition($0) })
         else {
             throw ServiceError("expected user and after")
@@ -36,6 +33,7 @@ extension NodeServices {
         let slice = try await withEvents { events throws(DatabaseError) in
             try await LogFeed(events.log, of: user, on: relay.directory.replica.node).slice(after: position)
         }
-        return slice.map { .json($0) } ?? .error(404, "the position is not in this node's log")
+        guard let slice else { throw ServiceError("the position is not in this node's log", .notFound) }
+        return slice
     }
 }

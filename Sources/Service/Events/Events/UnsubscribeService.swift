@@ -9,6 +9,8 @@ internal import SQLiteDatabase
 /// `GET /api/v1/unsubscribes`, sorted by user, list and address.
 package struct UnsubscribesAnswer: Codable, Hashable, Sendable {
     package struct Entry: Codable, Hashable, Sendable {
+        enum CodingKeys: CodingKey { case address, user, list, at, origin }
+
         package var address: String
         /// Empty for clients that do not log in.
         package var user: String

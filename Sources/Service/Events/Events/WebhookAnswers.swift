@@ -21,7 +21,6 @@ package struct WebhooksAnswer: Codable, Hashable, Sendable {
     package var webhooks: [Endpoint]
 }
 
-/// `POST /api/v1/webhooks`
 package struct WebhookSettings: Codable, Hashable, Sendable {
     package var name: String
     package var url: String?
@@ -49,6 +48,8 @@ package struct WebhookAnswer: Codable, Hashable, Sendable {
 
 /// The body of `POST /api/v1/webhooks/NAME/test`, `replay` and `remove`.
 package struct WebhookAction: Codable, Hashable, Sendable {
+    package enum CodingKeys: CodingKey { case event, since, until, by }
+
     package var event: String?
     package var since: String?
     package var until: String?

@@ -1,4 +1,3 @@
-internal import HTTP
 internal import MailHistory
 package import NodeServices
 package import Primitives
@@ -20,15 +19,13 @@ extension HistoryService {
         let address = try Parse.mailbox(asked.address, "address")
         let (now, ownKey) = (await services.state.time(), try await services.withErasures { $0.currentKey })
         let (time, key) = (time ?? now, key ?? ownKey)
-        let forwarded = HTTPRequest(
-            method: "POST", path: "/api/v1/mail/erase", query: [("at", time.rfc3339), ("key", key)],
-            body: HTTPResponse.json(asked).body)
+        let forwarded = Endpoints.erase.query("at", time.rfc3339).query("key", key)
+        let members = reach == .local ? [] : await services.otherNodes()
         // Erase on the peers concurrently, since each node may take seconds to rewrite its files.
-        async let responses =
-            reach == .local ? PeerAnswers() : services.askPeers(forwarded, timeout: PeerTimeout.command)
+        async let responses = services.gather(forwarded, asked, from: members, timeout: PeerTimeout.command)
         var answer = try await eraseHere(address, at: time, key: key, eraseContacts)
-        var peers = await responses
-        for (_, other) in peers.decoded(as: EraseAnswer.self) {
+        let peers = await responses
+        for (_, other) in peers.responses {
             answer.removed = max(answer.removed, other.removed)
             answer.remains += other.remains
         }
@@ -92,9 +89,8 @@ extension HistoryService {
         let me = await services.state.facts().name
         var waiting = reason.map { [ErasureAnswer.Node(node: me, reason: $0)] } ?? []
         if reach == .cluster {
-            let request = HTTPRequest(method: "GET", path: "/api/v1/mail/erasures/\(id)")
-            var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
-            waiting += peers.decoded(as: ErasureAnswer.self).flatMap(\.answer.waitingFor)
+            let peers = await services.gather(Endpoints.erasureProgress[id], timeout: PeerTimeout.listing)
+            waiting += peers.responses.flatMap(\.answer.waitingFor)
             waiting += peers.silent.map { ErasureAnswer.Node(node: $0, reason: "not responding") }
         }
         return ErasureAnswer(waitingFor: waiting.sorted { $0.node < $1.node })

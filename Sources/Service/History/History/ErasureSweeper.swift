@@ -104,11 +104,11 @@ package final class ErasureSweeper: Sendable {
         repeat {
             let files = try await relay.journalFiles(openedBy: time)
             if !files.isSubset(of: targets.keys) {
-                let request = HTTPRequest(method: "GET", path: "/api/v1/history/committed")
-                var peers = await services.askPeers(request, timeout: PeerTimeout.listing)
+                let peers = await services.gather(
+                    Endpoints.historyPart["committed"].returning([String: UInt64].self), timeout: PeerTimeout.listing)
                 // A local replica may be of a retired journal, so take targets only from owned journals and from peers.
                 var offsets = await relay.committedOffsets(ownedOnly: true)
-                for (_, theirs) in peers.decoded(as: [String: UInt64].self) {
+                for (_, theirs) in peers.responses {
                     offsets.merge(theirs, uniquingKeysWith: max)
                 }
                 targets.merge(offsets) { first, _ in first }
@@ -131,8 +131,7 @@ package final class ErasureSweeper: Sendable {
             let files = try await relay.journalFiles(openedBy: time)
             if await relay.isCompactionPending() {
                 guard Clock.instant() >= requestAt else { continue }
-                let request = HTTPRequest(method: "POST", path: "/api/v1/history/compact")
-                _ = await services.askPeers(request, timeout: PeerTimeout.listing)
+                _ = await services.askPeers(Endpoints.compactJournals.request(), timeout: PeerTimeout.listing)
                 (requestAt, pause) = (Clock.instant() + pause, min(pause * 2, ErasureSweeper.requestPauses.upperBound))
             } else if await files.isSubset(of: relay.committedOffsets().keys) {
                 // Compaction is done, and no file of a retired journal remains.

@@ -113,7 +113,6 @@ package struct HistoryAnswer: Codable, Hashable, Sendable {
 
 }
 
-/// `POST /api/v1/mail/erase`
 package struct EraseRequest: Codable, Hashable, Sendable {
     package var address: String
     package var by: String?
@@ -140,7 +139,6 @@ package struct EraseAnswer: Codable, Hashable, Sendable {
     package var waitingFor: [ErasureAnswer.Node]?
 }
 
-/// `GET /api/v1/mail/erasures/ID`
 package struct ErasureAnswer: Codable, Hashable, Sendable {
     package struct Node: Codable, Hashable, Sendable {
         package var node: String

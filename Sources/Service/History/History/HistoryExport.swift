@@ -9,7 +9,7 @@ extension NodeServices {
     private static let rowsPerPage = 1000
     private static let erasuresPerPage = 5000
 
-    package func exportHistory(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
+    package func exportHistory(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
         switch request.parameter {
         case "overview": return .json(try await requireHistory().overview().fromHistory())
         case "committed": return .json(await relay.committedOffsets())
@@ -60,7 +60,7 @@ extension NodeServices {
     }
 }
 
-extension HTTPRequest {
+extension RoutedRequest {
     fileprivate var day: Int {
         get throws(ServiceError) {
             guard let day = value("day").flatMap({ UInt16($0) }) else {

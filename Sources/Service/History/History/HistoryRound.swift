@@ -29,7 +29,7 @@ struct HistoryRound: Sendable {
         self.me = me
         condition = history.condition
         var overviews = [me: try await history.overview().fromHistory()]
-        let request = HTTPRequest(method: "GET", path: "/api/v1/history/overview")
+        let request = Endpoints.historyPart["overview"].request()
         var responses = await services.askPeers(request, members.filter(\.isReachable), PeerTimeout.listing)
         for (node, overview) in responses.decoded(as: HistoryOverview.self) {
             overviews[node] = overview
@@ -121,8 +121,7 @@ extension NodeServices {
     func askHistory<Body: Decodable>(
         _ member: Membership.Member, _ what: String, _ query: [String: String]
     ) async throws(ServiceError) -> Body? {
-        let request = HTTPRequest(
-            method: "GET", path: "/api/v1/history/\(what)", query: query.map { (name: $0.key, value: $0.value) })
+        let request = Endpoints.historyPart[what].query(query.map { ($0, $1) }).request()
         guard let response = await askPeers(request, [member], PeerTimeout.command).answers.first?.response else {
             throw ServiceError("\(member.name) did not respond", .unavailable)
         }

@@ -1,4 +1,3 @@
-internal import HTTP
 package import MailHistory
 package import NodeServices
 package import Primitives
@@ -65,9 +64,8 @@ package struct HistoryService: Sendable {
             mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339, endedAt: own.endedAt?.rfc3339)
         answer.damaged = FindAnswer.union([extent.damaged])
         guard reach == .cluster else { return answer }
-        let request = HTTPRequest(method: "GET", path: "/api/v1/mail", query: parameters)
-        var peers = await services.askPeers(request, timeout: PeerTimeout.command)
-        for (_, other) in peers.decoded(as: FindAnswer.self) {
+        let peers = await services.gather(Endpoints.findMail.query(parameters), timeout: PeerTimeout.command)
+        for other in peers.responses.map(\.answer.accepted) {
             answer.mail += other.mail
             answer.damaged = FindAnswer.union([answer.damaged, other.damaged])
             answer.since = [answer.since, other.since].compactMap { $0 }.min()
@@ -92,11 +90,10 @@ package struct HistoryService: Sendable {
             let some = rows[start...].prefix(Self.rowsAtOnce)
             // Nodes of 0.3.0 read `rows` only if `ids` is present.
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
-            let question = HTTPRequest(
-                method: "GET", path: "/api/v1/mail",
-                query: [("ids", ids.joined(separator: ",")), ("rows", some.joined(separator: ","))])
-            var peers = await services.askPeers(question, timeout: PeerTimeout.command)
-            newest += peers.decoded(as: FindAnswer.self).flatMap(\.answer.mail)
+            let peers = await services.gather(
+                Endpoints.findMail.query("ids", ids.joined(separator: ",")).query("rows", some.joined(separator: ",")),
+                timeout: PeerTimeout.command)
+            newest += peers.responses.flatMap(\.answer.accepted.mail)
         }
         let known = Set(answer.mail.map { "\($0.id) \($0.index)" })
         let all = answer.mail + newest.filter { known.contains("\($0.id) \($0.index)") }

@@ -1,4 +1,3 @@
-internal import HTTP
 package import MailHistory
 package import NodeServices
 package import Primitives
@@ -25,12 +24,12 @@ extension HistoryService {
     package func totals(_ query: ReportQuery, compares: Bool = false) async throws(ServiceError) -> ReportAnswer {
         if reach == .local { return try await reportHere(query) }
         var query = query
-        var question = HTTPRequest(method: "GET", path: "/api/v1/history")
         let length = query.until - query.since
         let earliest = compares ? query.since + (Duration.zero - length) : query.since
-        question.query = [(name: "since", value: earliest.rfc3339), (name: "until", value: query.until.rfc3339)]
-        var extents = await services.askPeers(question, timeout: PeerTimeout.command)
-        let others = extents.decoded(as: HistoryAnswer.self).map(\.answer)
+        let extents = await services.gather(
+            Endpoints.historyExtent.query("since", earliest.rfc3339).query("until", query.until.rfc3339),
+            timeout: PeerTimeout.command)
+        let others = extents.responses.map(\.answer)
         let known = [try await extentHere(since: earliest, until: query.until)] + others
         query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
         if query.nodes.isEmpty { query.nodes = [known[0].node] }
@@ -92,23 +91,16 @@ extension HistoryService {
     private func add(
         _ query: ReportQuery, to sums: inout ReportSums
     ) async throws(ServiceError) -> [String] {
-        var question = HTTPRequest(method: "GET", path: "/api/v1/report")
-        question.query = [
-            (name: "by", value: query.by.rawValue), (name: "since", value: query.since.rfc3339),
-            (name: "until", value: query.until.rfc3339), (name: "nodes", value: query.nodes.joined(separator: ",")),
-        ]
-        if !query.counters.isEmpty {
-            let pairs = query.counters.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
-            question.query.append((name: "counters", value: pairs.joined(separator: ",")))
-        }
-        let filters = [
-            ("provider", query.provider), ("upstream", query.upstream), ("user", query.user), ("tag", query.tag),
-            ("links", query.links?.rawValue),
-        ]
-        for case (let name, let value?) in filters { question.query.append((name: name, value: value)) }
+        let counters = query.counters.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
+        let endpoint = Endpoints.report
+            .query("by", query.by.rawValue).query("since", query.since.rfc3339).query("until", query.until.rfc3339)
+            .query("nodes", query.nodes.joined(separator: ","))
+            .query("counters", counters.isEmpty ? nil : counters.joined(separator: ","))
+            .query("provider", query.provider).query("upstream", query.upstream).query("user", query.user)
+            .query("tag", query.tag).query("links", query.links?.rawValue)
         let own = try await reportHere(query)
-        var peers = await services.askPeers(question, timeout: PeerTimeout.command)
-        let all = [own] + peers.decoded(as: ReportAnswer.self).map(\.answer)
+        let peers = await services.gather(endpoint, timeout: PeerTimeout.command)
+        let all = [own] + peers.responses.map(\.answer.accepted)
         for answer in all {
             var part = ReportSums()
             for link in answer.links ?? [] {

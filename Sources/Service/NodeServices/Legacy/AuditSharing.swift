@@ -1,11 +1,9 @@
-internal import HTTP
 package import MailHistory
 
 /// Sends audit entries to the other nodes directly: before cluster version 3, and if this node cannot write its store.
 extension NodeServices {
     func sendToPeers(_ entry: AuditEntry, _ lists: [AuditedMessages]) async {
-        let request = HTTPRequest(method: "POST", path: "/api/v1/audit", body: HTTPResponse.json([entry]).body)
-        _ = await askPeers(request, timeout: PeerTimeout.glance)
+        _ = await gather(Endpoints.storeAudit, [entry], timeout: PeerTimeout.glance)
         // A slow peer must not hold up the response. It fetches the remaining lists later.
         let deadline = ContinuousClock.now + .seconds(3)
         for list in lists where ContinuousClock.now < deadline { _ = await send(list, timeout: PeerTimeout.glance) }
@@ -13,9 +11,6 @@ extension NodeServices {
 
     /// Sends a list of audited messages to the other nodes, and returns those that did not store it.
     package func send(_ list: AuditedMessages, timeout: Duration) async -> [String] {
-        let request = HTTPRequest(method: "POST", path: "/api/v1/audit/messages", body: HTTPResponse.json(list).body)
-        var peers = await askPeers(request, timeout: timeout)
-        _ = peers.decoded(as: DoneAnswer.self)
-        return peers.silent
+        await gather(Endpoints.storeAuditedMessages, list, timeout: timeout).silent
     }
 }

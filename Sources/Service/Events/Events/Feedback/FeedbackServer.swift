@@ -116,14 +116,6 @@ package final class FeedbackServer: Sendable {
 }
 
 extension NodeServices {
-    private static let feedbackPath = "/api/v1/feedback"
-
-    private func feedbackRequest(_ body: [UInt8]) -> HTTPRequest {
-        var request = HTTPRequest(method: "POST", path: NodeServices.feedbackPath)
-        request.body = body
-        return request
-    }
-
     fileprivate func sendFeedbackToAll(
         _ body: [UInt8]
     ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
@@ -132,7 +124,7 @@ extension NodeServices {
         let (membership, isStarting) = (await state.membership(), relay.keys.isCatchingUp)
         let known = 1 + membership.others.count + membership.forgotten.count
         let unmet = isStarting || known < relay.presentConfiguration.cluster.replicas ? ["unknown nodes"] : []
-        let all = await askPeers(feedbackRequest(body), membership.others, PeerTimeout.listing)
+        let all = await askPeers(Endpoints.feedback.request(bytes: body), membership.others, PeerTimeout.listing)
         let good = all.answers.filter { $0.response.status == 200 }
         let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)
         return (good.map { ($0.node, $0.response.body) }, (all.silent + bad + unmet).sorted())
@@ -140,13 +132,13 @@ extension NodeServices {
 
     fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {
         if await node == state.facts().name { return await relay.feedback.answer(peer: body) }
-        let response = await ask(node, feedbackRequest(body), timeout: PeerTimeout.command)
+        let response = await ask(node, Endpoints.feedback.request(bytes: body), timeout: PeerTimeout.command)
         return response.flatMap { $0.status == 200 ? $0.body : nil }
     }
 
     /// Handles another node's lookup of a message, or an event that it forwards.
-    package func answerFeedback(_ request: HTTPRequest) async throws(ServiceError) -> HTTPResponse {
-        guard let answer = await relay.feedback.answer(peer: request.body) else {
+    package func answerFeedback(_ message: FeedbackMessage) async throws(ServiceError) -> HTTPResponse {
+        guard let answer = await relay.feedback.answer(peer: message.bytes) else {
             throw ServiceError("this node records no feedback", .notFound)
         }
         return HTTPResponse(contentType: "application/json", body: answer)

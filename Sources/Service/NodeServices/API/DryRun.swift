@@ -1,18 +1,22 @@
-internal import FoundationEssentials
+internal import HTTP
 
-extension HTTPRequest {
+extension EndpointDescription {
+    /// Throws if the request asks for a dry run that the handler would not honour.
+    func checkDryRun(of request: HTTPRequest, _ body: JSONBody) throws(BadRequest) {
+        guard let dryRun, try isDryRun(request, body), dryRun == .rejected else { return }
+        throw BadRequest("dryRun: \(request.path) has no dry run, so nothing was done; omit it to make the change")
+    }
+
     /// Whether the body has `"dryRun": true`. A misspelled or misplaced flag is an error, because ignoring it would execute a
     /// request that was meant as a dry run.
-    func isDryRun(readingBody: Bool) throws(BadRequest) -> Bool {
-        if let item = query.first(where: { DryRunField.resembles($0.name) && $0.value != "false" }) {
+    private func isDryRun(_ request: HTTPRequest, _ body: JSONBody) throws(BadRequest) -> Bool {
+        if let item = request.query.first(where: { DryRunField.resembles($0.name) && $0.value != "false" }) {
             throw DryRunField.misplaced(item.name)
         }
-        guard readingBody, body.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
-        do {
-            return try JSONDecoder().decode(DryRunField.self, from: Data(body)).isSet
-        } catch {
-            throw error as? BadRequest ?? BadRequest("expected JSON in the request body; nothing was done")
-        }
+        guard dryRun != .checkedByHandler, body.bytes.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
+        let malformed = BadRequest("expected JSON in the request body; nothing was done")
+        guard let decoder = body.decoder else { throw malformed }
+        do { return try DryRunField(from: decoder).isSet } catch { throw error as? BadRequest ?? malformed }
     }
 }
 

@@ -1,27 +1,19 @@
-internal import Campaigns
 internal import Configuration
-internal import FoundationEssentials
 internal import HTTP
-internal import NodeServices
 internal import Primitives
 
-extension AdminAPI {
-    /// These handlers reject every unknown field themselves.
-    private static let strictPaths = Set(campaignRoutes.map(\.path))
-
+extension EndpointDescription {
     /// Throws for an unknown field that looks like a misspelling of a known one, because ignoring it could drop a limit or a
     /// filter. Other unknown fields only get a warning, since a newer client may send them.
-    static func checkFields(of request: HTTPRequest, from caller: RouteTable<AdminAPI>.Caller) throws(ServiceError)
-        -> [String]
-    {
-        // Skip the check for an unknown route or a malformed body, which the route table reports itself.
-        guard case .user = caller, request.method == "POST",
-            let route = try? routes.route(for: request, from: caller).route,
-            !strictPaths.contains(route.path)
-        else { return [] }
-        let known = fields(in: route.inputs + ", by, reason, dryRun")
-        let unknown = try? JSONDecoder().decode(
-            UnknownFields.self, from: Data(request.body), configuration: (known, ""))
+    func checkFields(of body: JSONBody, from principal: Principal) throws(ServiceError) -> [String] {
+        guard case .user = principal, method == "POST", !requestType.checksOwnFields, let decoder = body.decoder else {
+            return []
+        }
+        let fields = fields
+        var known = ["": fields.map(\.name) + ["by", "reason", "dryRun"]]
+        for field in fields where !field.members.isEmpty { known[field.name] = field.members.map(\.name) }
+        // A malformed body is reported when it is decoded.
+        let unknown = try? UnknownFields(in: decoder, known: known, parent: "")
         let found = (unknown?.found ?? []).sorted { $0.path < $1.path }
         guard found.count <= 100 else {
             throw ServiceError("the body has \(found.count) unknown fields; nothing was done")
@@ -35,22 +27,19 @@ extension AdminAPI {
             throw ServiceError("\(field.path): unknown field; did you mean \(meant)? Nothing was done")
         }
     }
+}
 
-    /// Parses a route's inputs, such as `name, entries[{address, reason}]`, into field names by parent ("" at the top level).
-    private static func fields(in inputs: String) -> [String: [String]] {
-        var (fields, parent) = ([String: [String]](), "")
-        for word in inputs.split(separator: " ") {
-            for (index, name) in word.split(whereSeparator: "[]{},".contains).enumerated() {
-                fields[parent, default: []].append(String(name))
-                if index == 0, word.contains("{") { parent = String(name) }
-            }
-            if word.contains("}") { parent = "" }
-        }
-        return fields
+extension HTTPResponse {
+    /// Adds the warnings to a successful response that is a JSON object.
+    func adding(fieldWarnings warnings: [String]) -> HTTPResponse {
+        guard !warnings.isEmpty, status < 300, body.starts(with: #"{""#.utf8) else { return self }
+        var response = self
+        response.body.insert(contentsOf: Array(#""fieldWarnings":"#.utf8) + JSON.texts(warnings).bytes + [0x2c], at: 1)
+        return response
     }
 }
 
-private struct UnknownFields: DecodableWithConfiguration {
+private struct UnknownFields {
     struct Field: CodingKey, Hashable {
         var parent = ""
         let name: String
@@ -64,8 +53,8 @@ private struct UnknownFields: DecodableWithConfiguration {
 
     private(set) var found: Set<Field> = []
 
-    init(from decoder: any Decoder, configuration: (known: [String: [String]], parent: String)) throws {
-        let (known, parent) = configuration
+    /// - Parameter known: The field names by parent, which is empty at the top level.
+    init(in decoder: any Decoder, known: [String: [String]], parent: String) throws {
         if let object = try? decoder.container(keyedBy: Field.self) {
             for var key in object.allKeys {
                 key.parent = parent
@@ -73,12 +62,12 @@ private struct UnknownFields: DecodableWithConfiguration {
                     found.insert(key)
                 } else if parent.isEmpty, known[key.name] != nil {
                     found.formUnion(
-                        try Self(from: object.superDecoder(forKey: key), configuration: (known, key.name)).found)
+                        try Self(in: object.superDecoder(forKey: key), known: known, parent: key.name).found)
                 }
             }
         } else if decoder.codingPath.count == 1, var list = try? decoder.unkeyedContainer() {
             while !list.isAtEnd {
-                found.formUnion(try Self(from: list.superDecoder(), configuration: configuration).found)
+                found.formUnion(try Self(in: list.superDecoder(), known: known, parent: parent).found)
             }
         }
     }

@@ -1,0 +1,62 @@
+package import ClusterStatus
+package import HTTP
+package import NodeServices
+
+extension Endpoints {
+    package static let currentUser = QueryEndpoint<UserAnswer>.get("me", .read, "the token's user and role")
+    package static let time = QueryEndpoint<HTTPResponse>.get("time", .read, "the node's system clock, as text")
+    package static let status = QueryEndpoint<StatusAnswer>.get("status", .read, "baton status")
+    package static let nodes = QueryEndpoint<NodesAnswer>.get("nodes", .read, "baton nodes")
+    package static let leases = QueryEndpoint<LeasesAnswer>.get("leases", .read, "baton leases")
+    package static let journals = QueryEndpoint<JournalsAnswer>.get("journals", .read, "baton journals")
+    package static let clusterEvents = QueryEndpoint<EventsAnswer>
+        .get("events", .read, "baton events", query: ["after", "limit"])
+    package static let examination = QueryEndpoint<ExaminationAnswer>.get("examination", .read, "baton doctor")
+    package static let sending = QueryEndpoint<SendingAnswer>
+        .get("sending", .read, "each node's source addresses and DKIM keys, for `domain check`", query: ["domain"])
+    package static let salvagePlan = QueryEndpoint<SalvageAnswer>.get("salvage", .read, "baton journal salvage")
+    package static let drainCheck = QueryEndpoint<DrainCheckAnswer>
+        .get("nodes/{name}/drain", .read, "baton drain --check")
+    package static let drainNode = Endpoint<DrainRequest, DoneAnswer>
+        .post("nodes/{name}/drain", .operate, audit: "drain")
+    package static let resumeNode = Endpoint<Attribution, DoneAnswer>
+        .post("nodes/{name}/resume", .operate, audit: "resume")
+    package static let removeNode = Endpoint<NodeRemovalRequest, DoneAnswer>
+        .post(
+            "nodes/{name}/remove", .administer, "one step of `node remove`; repeat it until `done`",
+            audit: "node remove")
+    package static let forgetNode = Endpoint<ForgetRequest, DoneAnswer>
+        .post("nodes/{name}/forget", .administer, audit: "node forget")
+    package static let salvage = Endpoint<SalvageRequest, DoneAnswer>
+        .post("salvage", .administer, "baton journal salvage --accept-loss", audit: "journal salvage")
+        .checkingMembers([SalvageAnswer.Lost.CodingKeys.node, SalvageAnswer.Lost.CodingKeys.disk])
+    package static let reload = Endpoint<Attribution, ReloadAnswer>.post("reload", .administer, audit: "reload")
+    package static let reloadAll = Endpoint<ConfigurationRequest, ConfigurationAnswer>
+        .post("config/reload", .administer, "baton reload --all", audit: "reload", dryRun: .supported)
+        .accepting()
+    package static let applyConfiguration = Endpoint<ConfigurationRequest, ConfigurationAnswer>
+        .post("config/apply", .administer, audit: "config apply", dryRun: .supported)
+    package static let rollBackConfiguration = Endpoint<ConfigurationRequest, ConfigurationAnswer>
+        .post("config/rollback", .administer, audit: "config rollback", dryRun: .supported)
+        .accepting(.reason)
+    package static let finalize = Endpoint<FinalizeRequest, DoneAnswer>
+        .post("cluster/finalize", .administer, audit: "cluster finalize")
+    package static let audit = QueryEndpoint<AuditAnswer>
+        .get("audit", .read, "baton audit", query: ["since", "by", "text", "before", "limit"])
+}
+
+extension SalvageRequest: EndpointRequest {
+    package static let fields = BodyField.all(in: Self(lost: [.init(node: "", disk: "")]))
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = try body.decode(like: #"{"lost": [{"node", "disk"}]}, as returned by GET"#)
+    }
+}
+
+extension ConfigurationRequest: SharedRequest {
+    package static let fields = BodyField.all(in: Self())
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = body.isEmpty ? Self() : try body.decode(like: #"{"dryRun": true}"#)
+    }
+}

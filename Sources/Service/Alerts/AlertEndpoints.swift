@@ -1,0 +1,37 @@
+internal import HTTP
+internal import MailAPI
+package import NodeServices
+
+extension Endpoints {
+    package static let alerts = QueryEndpoint<AlertsAnswer>.get("alerts", .read, "baton alert list")
+    package static let addAlert = Endpoint<AlertRequest, AddedAlertAnswer>
+        .post("alerts", .administer, audit: "alert add", needsMajority: true)
+    package static let testAlert = Endpoint<Attribution, DoneAnswer>
+        .post("alerts/{name}/test", .operate, audit: "alert test")
+    package static let removeAlert = Endpoint<Attribution, DoneAnswer>
+        .post("alerts/{name}/remove", .administer, audit: "alert remove")
+    package static let alertLedgers = QueryEndpoint<[String: AlertLedger]>.peer("GET", "alerts/ledgers")
+}
+
+package struct AlertRequest: EndpointRequest, Encodable {
+    package static let fields = BodyField.all(in: Self())
+
+    package var name, url, format: String?
+    package var allowPrivate = false
+    package var to: [String] = []
+    package var from, severity, by: String?
+
+    package init() {}
+
+    package init(body: JSONBody) throws(ServiceError) {
+        try body.readFields { fields throws(RequestError) in
+            name = try fields.text("name")
+            url = try fields.text("url")
+            allowPrivate = try fields.boolean("allowPrivate") ?? false
+            format = try fields.text("format")
+            from = try fields.text("from")
+            to = try fields.texts("to")
+            severity = try fields.text("severity")
+        }
+    }
+}

@@ -1,0 +1,35 @@
+internal import Configuration
+internal import HTTP
+package import NodeServices
+internal import Templates
+
+extension Endpoints {
+    package static let templates = QueryEndpoint<TemplatesAnswer>.get("templates", .read, "baton template list")
+    package static let template = QueryEndpoint<TemplateAnswer>
+        .get("templates/{name}", .read, "baton template show", query: ["key", "version"])
+    package static let addTemplate = Endpoint<TemplateRequest, SavedTemplate>
+        .post("templates", .operate, audit: "template add")
+        .accepting(.name, .key, .ids, .tag, .keep, .content)
+    package static let previewTemplate = Endpoint<TemplateRequest, TemplatePreview>
+        .post("templates/preview", .operate, audit: "template preview")
+        .accepting(.name, .key, .version, .content, .data).checkingMembers([])
+    package static let removeTemplate = Endpoint<TemplateRequest, DoneAnswer>
+        .post("templates/{name}/remove", .operate, audit: "template remove")
+        .accepting(.key)
+}
+
+extension TemplateRequest: SharedRequest {
+    package static var fields: [BodyField] {
+        var sample = Self()
+        sample.content = TemplateContent(dialect: .baton)
+        return BodyField.all(in: sample)
+    }
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self =
+            body.isEmpty
+            ? Self()
+            : try body.decode(like: #"{"name": "welcome", "content": {"dialect": "baton", "text": "Hello {{name}}"}}"#)
+        if let key, let problem = UsersFile.problem(of: key) { throw ServiceError("key: \(problem)") }
+    }
+}

@@ -1,0 +1,64 @@
+package import EventStore
+package import HTTP
+package import NodeServices
+
+extension Endpoints {
+    package static let webhooks = QueryEndpoint<WebhooksAnswer>.get("webhooks", .read, "baton webhook list")
+    package static let addWebhook = Endpoint<WebhookSettings, WebhookAnswer>
+        .post("webhooks", .administer, audit: "webhook add", needsMajority: true)
+    package static let removeWebhook = Endpoint<WebhookAction, DoneAnswer>
+        .post("webhooks/{name}/remove", .administer, audit: "webhook remove")
+        .accepting()
+    package static let testWebhook = Endpoint<WebhookAction, DoneAnswer>
+        .post("webhooks/{name}/test", .operate, audit: "webhook test")
+        .accepting(.event)
+    package static let replayWebhook = Endpoint<WebhookAction, DoneAnswer>
+        .post("webhooks/{name}/replay", .operate, audit: "webhook replay")
+        .accepting(.since, .until)
+    package static let unsubscribes = QueryEndpoint<UnsubscribesAnswer>
+        .get("unsubscribes", .read, "baton unsubscribes list", query: ["user", "list", "match", "after", "limit"])
+    package static let addUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
+        .post("unsubscribes", .operate, audit: "unsubscribes add", dryRun: .supported)
+    package static let removeUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
+        .post("unsubscribes/remove", .operate, audit: "unsubscribes remove", dryRun: .supported)
+        .checkingMembers([.address, .user, .list] as [UnsubscribesAnswer.Entry.CodingKeys])
+    package static let rotateTrackingKey = Endpoint<Attribution, DoneAnswer>
+        .post("tracking/rotate", .administer, audit: "tracking rotate", needsMajority: true)
+    package static let feedSlice = QueryEndpoint<FeedSlice>.peer("GET", "events/log")
+    package static let feedback = Endpoint<FeedbackMessage, HTTPResponse>.peer("POST", "feedback")
+}
+
+extension WebhookSettings: EndpointRequest {
+    package static let fields = BodyField.all(in: Self(name: "", url: nil))
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = try body.decode(like: #"{"name": "shop", "url": "https://shop.example.com/events"}"#)
+    }
+}
+
+extension WebhookAction: SharedRequest {
+    package static let fields = BodyField.all(in: Self(by: nil))
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = body.isEmpty ? Self(by: nil) : try body.decode(like: #"{"since": "2h"}"#)
+    }
+}
+
+extension UnsubscribesRequest: EndpointRequest {
+    package static let fields = BodyField.all(
+        in: Self([.init(address: "", user: "", list: "")], dryRun: false, by: nil))
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = try body.decode(
+            like: #"{"unsubscribes": [{"address": "ann@example.net", "user": "shop", "list": "news"}]}"#)
+    }
+}
+
+/// A message about upstreams' feedback, which `Relay/Feedback` encodes and decodes.
+package struct FeedbackMessage: EndpointRequest {
+    package static let fields: [BodyField] = []
+
+    let bytes: [UInt8]
+
+    package init(body: JSONBody) { bytes = body.bytes }
+}

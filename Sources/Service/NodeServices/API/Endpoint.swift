@@ -1,0 +1,151 @@
+package import HTTP
+internal import Primitives
+
+/// The namespace of the admin API's endpoints. Each feature adds its own, beside their request and response types.
+package enum Endpoints {
+    package static let prefix = "/api/v1/"
+}
+
+/// What the route table enforces for an endpoint, and what the manual says about it.
+package struct EndpointDescription: Sendable {
+    package enum Access: Hashable, Sendable {
+        case role(Role)
+        /// Other nodes of the cluster only. For everyone else the endpoint does not exist.
+        case peers
+    }
+
+    package enum DryRun: Hashable, Sendable {
+        /// The handler honours `"dryRun": true`.
+        case supported
+        /// The same, but the body is not searched for a misplaced `dryRun`, because its type rejects every unknown field.
+        case checkedByHandler
+        /// A request for a dry run is rejected before it reaches the handler.
+        case rejected
+    }
+
+    package let method: String
+    /// Relative to `Endpoints.prefix`. One segment may be a `{placeholder}`.
+    package let path: String
+    package let access: Access
+    let requestType: any EndpointRequest.Type
+    /// For the manual: the equivalent command, such as `baton queue list`, or else what the endpoint returns.
+    package var summary = ""
+    var queryNames: [String] = []
+    /// The action that the audit log records. Nil for queries and between nodes.
+    package var audit: String?
+    /// Nil for queries and between nodes.
+    package var dryRun: DryRun?
+    /// Whether the handler writes a whole record from what this node knows, which on a stale node would undo a removal or a
+    /// rotation. Removals and rules do not, so that an operator can always stop mail.
+    package var needsMajority = false
+    var acceptedFields: [String]?
+    var acceptedMembers: [String]?
+
+    /// The body's fields, apart from `by` and `dryRun`.
+    var fields: [BodyField] {
+        requestType.fields
+            .filter { acceptedFields?.contains($0.name) ?? !["by", "dryRun"].contains($0.name) }
+            .map { $0.keeping(members: acceptedMembers) }
+    }
+
+    /// For the manual: the query parameters of a GET, or the fields in the body of a POST.
+    package var inputs: String { (queryNames + fields.map(\.description)).joined(separator: ", ") }
+}
+
+/// One endpoint of the admin API. The server binds a handler to it, and commands and other nodes call it.
+///
+/// `Response` is sent as JSON, unless it is `HTTPResponse`.
+package struct Endpoint<Request: EndpointRequest, Response>: Sendable {
+    package private(set) var description: EndpointDescription
+    private var parameter = ""
+    private var queryItems: [(name: String, value: String)] = []
+}
+
+package typealias QueryEndpoint<Response> = Endpoint<NoBody, Response>
+
+// MARK: Declaring
+
+extension Endpoint {
+    package static func get(_ path: String, _ role: Role, _ summary: String, query: [String] = []) -> Self
+    where Request == NoBody {
+        Self(
+            description: .init(
+                method: "GET", path: path, access: .role(role), requestType: Request.self, summary: summary,
+                queryNames: query))
+    }
+
+    /// An endpoint that changes state, and so must name an audit action. The summary defaults to `baton` and that action.
+    package static func post(
+        _ path: String, _ role: Role, _ summary: String? = nil, audit: String,
+        dryRun: EndpointDescription.DryRun = .rejected, needsMajority: Bool = false
+    ) -> Self {
+        Self(
+            description: .init(
+                method: "POST", path: path, access: .role(role), requestType: Request.self,
+                summary: summary ?? "baton \(audit)", audit: audit, dryRun: dryRun, needsMajority: needsMajority))
+    }
+
+    /// An endpoint that only other nodes may call.
+    package static func peer(_ method: String, _ path: String) -> Self {
+        Self(description: .init(method: method, path: path, access: .peers, requestType: Request.self))
+    }
+
+    /// Treats the other fields of a shared request type as unknown.
+    package func accepting(_ keys: Request.CodingKeys...) -> Self where Request: SharedRequest {
+        var endpoint = self
+        endpoint.description.acceptedFields = keys.map(\.stringValue)
+        return endpoint
+    }
+
+    /// Treats the other fields of nested objects as unknown. With no keys, nested objects are not checked.
+    package func checkingMembers(_ keys: [any CodingKey]) -> Self {
+        var endpoint = self
+        endpoint.description.acceptedMembers = keys.map(\.stringValue)
+        return endpoint
+    }
+}
+
+// MARK: Calling
+
+extension Endpoint {
+    /// Fills in the path's placeholder.
+    package subscript(parameter: String) -> Self {
+        var endpoint = self
+        endpoint.parameter = parameter
+        return endpoint
+    }
+
+    package func query(_ items: [(name: String, value: String)]) -> Self {
+        var endpoint = self
+        endpoint.queryItems += items
+        return endpoint
+    }
+
+    /// Adds a query parameter, unless its value is nil.
+    package func query(_ name: String, _ value: String?) -> Self { query(value.map { [(name, $0)] } ?? []) }
+
+    /// Names the type of a response that depends on the request's parameters.
+    package func returning<Body>(_: Body.Type) -> Endpoint<Request, Body> where Response == HTTPResponse {
+        .init(description: description, parameter: parameter, queryItems: queryItems)
+    }
+
+    /// The percent-encoded path and query, relative to `Endpoints.prefix`.
+    package var relativeURL: String {
+        let query = queryItems.map { "\($0.name)=\($0.value.percentEncoded)" }.joined(separator: "&")
+        return path(with: parameter.percentEncoded) + (query.isEmpty ? "" : "?" + query)
+    }
+
+    /// The request as it is sent to another node.
+    package func request(bytes: [UInt8] = []) -> HTTPRequest {
+        HTTPRequest(
+            method: description.method, path: Endpoints.prefix + path(with: parameter), query: queryItems, body: bytes)
+    }
+
+    package func request(_ body: Request?) -> HTTPRequest where Request: Encodable {
+        request(bytes: body.map { HTTPResponse.json($0).body } ?? [])
+    }
+
+    private func path(with parameter: String) -> String {
+        description.path.split(bytes: "/").map { $0.hasPrefix("{") ? parameter : $0 }.joined(separator: "/")
+    }
+}

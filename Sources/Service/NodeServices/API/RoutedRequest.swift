@@ -1,0 +1,37 @@
+package import HTTP
+
+/// What a handler knows about a request, apart from its decoded body.
+package struct RoutedRequest: Sendable {
+    package let path: String
+    /// The path segment that matched the endpoint's `{placeholder}`.
+    package let parameter: String
+    package var query: [(name: String, value: String)]
+    package let client: String
+    package let principal: Principal
+    /// The authenticated user, or on the Unix socket the name that the body claims.
+    package let by: String
+    package let reason: String
+    package let auditAction: String?
+
+    package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
+
+    package func limit(otherwise: Int) throws(ServiceError) -> Int {
+        let text = value("limit") ?? "\(otherwise)"
+        guard let limit = Int(text) else { throw ServiceError("limit: expected a number, got \(text)") }
+        return min(max(1, limit), RequestLimits.listed)
+    }
+
+}
+
+/// Who was authenticated.
+package enum Principal: Sendable {
+    case user(name: String, role: Role)
+    /// Another node of the cluster. That node has already authorized the user for whom it sends the request.
+    case peer
+}
+
+extension Caller {
+    package init(of request: RoutedRequest, origin: String?) {
+        self.init(name: request.by, reason: request.reason, origin: origin, action: request.auditAction)
+    }
+}

@@ -1,0 +1,54 @@
+package import HTTP
+package import NodeServices
+
+extension Endpoints {
+    package static let queue = QueryEndpoint<QueueListAnswer>
+        .get("queue", .read, "baton queue list", query: ActionRequest.Filter.keys + ["limit", "after"])
+    package static let queueSummary = QueryEndpoint<QueueSummaryAnswer>
+        .get("queue/summary", .read, "baton queue summary", query: ActionRequest.Filter.keys + ["by"])
+    package static let message = QueryEndpoint<MessageAnswer>.get("queue/{id}", .read, "baton queue show")
+    /// Requires the role `operate`, because the role `read` must not see the content of mail.
+    package static let messageContent = QueryEndpoint<HTTPResponse>
+        .get("queue/{id}/raw", .operate, "baton queue show --raw")
+    package static let trace = QueryEndpoint<TraceAnswer>.get("trace/{id}", .read, "baton trace")
+    package static let dialogue = QueryEndpoint<DialogueAnswer>
+        .get("trace/{id}/dialogue", .read, "baton trace --dialogue")
+    package static let queueAction = Endpoint<ActionRequest, ActionAnswer>
+        .post("queue/actions", .operate, "the queue actions", audit: "queue", dryRun: .supported)
+    package static let queueActionAlias = Endpoint<ActionRequest, ActionAnswer>
+        .post("queue/exact-actions", .operate, "an alias of `queue/actions`", audit: "queue", dryRun: .supported)
+    package static let suppressions = QueryEndpoint<SuppressionsAnswer>
+        .get(
+            "suppressions", .read, "baton suppressions list",
+            query: ["match", "cause", "olderThan", "after", "limit", "count"])
+    package static let suppression = QueryEndpoint<SuppressionAnswer>
+        .get("suppressions/{address}", .read, "baton suppressions list ADDRESS")
+    package static let addSuppressions = Endpoint<SuppressionsRequest, SuppressionsChange>
+        .post("suppressions", .operate, audit: "suppressions add", dryRun: .supported)
+    package static let removeSuppressions = Endpoint<SuppressionsRequest, SuppressionsChange>
+        .post("suppressions/remove", .operate, audit: "suppressions remove", dryRun: .supported)
+        .accepting(.suppressions).checkingMembers([SuppressionsRequest.Entry.CodingKeys.address])
+}
+
+extension ActionRequest: EndpointRequest {
+    package static let fields = BodyField.all(in: Self(verb: "")).filter { $0.name != "filterKeys" }
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = try body.decode(like: #"{"verb": "retry", "ids": ["01J…"]}"#)
+        struct Keys: Decodable { let filter: [String: IgnoredValue] }
+        filterKeys = body.decodeIfValid(Keys.self)?.filter.keys.sorted() ?? []
+    }
+}
+
+extension ActionRequest.Filter {
+    /// The keys that users may give. Only nodes send `sender`.
+    package static let keys = BodyField.all(in: Self()).map(\.name).filter { $0 != "sender" }
+}
+
+extension SuppressionsRequest: SharedRequest {
+    package static let fields = BodyField.all(in: Self([Entry(address: "")]))
+
+    package init(body: JSONBody) throws(ServiceError) {
+        self = try body.decode(like: #"{"suppressions": [{"address": "ann@example.net", "reason": "unsubscribed"}]}"#)
+    }
+}

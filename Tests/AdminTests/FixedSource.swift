@@ -49,7 +49,7 @@ final class FixedSource: NodeState, NodeQueue, NodeOperations, RecordService, Pe
         Features(NodeServices(self, self, audit: audit, idempotencyLog: idempotencyLog), node: self)
     }
 
-    var relay: RelayHandle { preconditionFailure("this needs a running node, as in LiveNodeTests") }
+    var runtime: any NodeRuntime { preconditionFailure("this needs a running node, as in LiveNodeTests") }
     var history: HistoryFollower? { nil }
     let quarantine = QuarantinedItems()
     var loopDelay: Duration { state.withLock { $0.loopDelay } }

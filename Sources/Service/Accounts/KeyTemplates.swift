@@ -6,7 +6,7 @@ internal import Templates
 
 /// The templates that an API key can use and change.
 extension KeyAccount {
-    private var store: TemplateStore? { get async { await services.relay.store().map(TemplateStore.init) } }
+    private var store: TemplateStore? { get async { await services.storage.store().map(TemplateStore.init) } }
 
     func templates() async throws -> [(name: String, created: WallTime)] {
         guard let store = await store else { return [] }

@@ -8,20 +8,20 @@ internal import Store
 /// Makes every node give the same response to a request with an idempotency key.
 extension SendingBackend {
     package func withClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value? {
-        guard let claim = await services.relay.claim(name, among: holders(of: name)?.homes) else { return nil }
-        defer { services.relay.release(claim) }
+        guard let claim = await services.claims.claim(name, among: holders(of: name)?.homes) else { return nil }
+        defer { services.claims.release(claim) }
         return await work(claim.response)
     }
 
     package func replicate(_ entry: StoredResponse) async {
-        guard let store = services.relay.requestStore else { return await sendToPeers(entry) }
+        guard let store = services.storage.requestStore else { return await sendToPeers(entry) }
         // Ignore a timeout: the mail is already accepted, and replication continues in the background.
         _ = await store.confirm(within: PeerTimeout.listing)
     }
 
     package func findEntry(_ name: String) async -> StoredResponse? {
         if let entry = await services.idempotencyLog.find(name) { return entry }
-        return services.relay.requestStore == nil ? await findAtHomeNodes(name) : nil
+        return services.storage.requestStore == nil ? await findAtHomeNodes(name) : nil
     }
 
     /// - Parameter name: A hexadecimal hash.

@@ -182,7 +182,7 @@ extension AdminAPI {
         .bind(Endpoints.storeAuditedMessages) { try await $0.storeAudit([], [$2]) },
         .bindRaw(Endpoints.historyPart) { api, request, _ in try await api.services.exportHistory(request) },
         .bindRaw(Endpoints.compactJournals) { api, _, _ in
-            await api.services.relay.compactOwnedJournals()
+            await api.services.journals.compactOwnedJournals()
             return .text("")
         },
         .bind(Endpoints.storedResponses) { try await $0.features.sending.listRequests($1) },

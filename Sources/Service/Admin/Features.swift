@@ -25,7 +25,9 @@ package struct Features: Sendable {
     let complaints: ComplaintWatch
     let domains: DomainWatch
     let alerts: AlertWatch
-    let examination: SelfExamination
+    // These two examine the relay itself, so they are nil in unit tests.
+    var examination: SelfExamination?
+    var upstreamChecker: UpstreamChecker?
     private let rescue: MailRescue
 
     init(_ services: NodeServices, node: any NodeOperations) {
@@ -34,7 +36,6 @@ package struct Features: Sendable {
         (complaints, domains) = (ComplaintWatch(services), DomainWatch(services))
         rescue = MailRescue(services)
         alerts = AlertWatch(services)
-        examination = SelfExamination(services)
         broadcasts = BroadcastHost(services)
         sending = SendingBackend(services, broadcasts)
     }
@@ -43,7 +44,8 @@ package struct Features: Sendable {
     var backgroundWork: [@Sendable () async -> Void] {
         [
             replicator.run, complaints.run, domains.run, sweeper.run, broadcasts.run, broadcasts.runUpkeep, rescue.run,
-            migrate, SenderLog(services).run, sendAlerts, examination.run, UpstreamChecker(services).run,
+            migrate, SenderLog(services).run, sendAlerts, { await examination?.run() },
+            { await upstreamChecker?.run() },
         ]
     }
 
@@ -55,7 +57,7 @@ package struct Features: Sendable {
     private func migrate() async {
         // Delay the first catch-up, because a starting node is still connecting to its peers.
         var nextCatchUp = Clock.instant() + .seconds(10)
-        while services.relay.auditStore == nil || services.relay.requestStore == nil {
+        while services.storage.auditStore == nil || services.storage.requestStore == nil {
             guard (try? await Task.sleep(for: .milliseconds(200))) != nil else { return }
             guard Clock.instant() >= nextCatchUp else { continue }
             await AdminAPI(self, scope: .peer).catchUpAudit()
@@ -110,7 +112,7 @@ extension Features {
         var status = await services.state.status()
         if services.audit.legacy.isMoving || services.idempotencyLog.legacy.isMoving { status.isStoreCurrent = false }
         status.problems += complaints.problems + domains.problems + broadcasts.problems + rescue.problems
-        status.problems += alerts.problems + examination.problems(of: status.upstreams)
+        status.problems += alerts.problems + (examination?.problems(of: status.upstreams) ?? [])
         for case (let error?, let effect) in databases {
             status.problems.append(
                 Problem(

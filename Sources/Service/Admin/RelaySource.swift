@@ -20,12 +20,15 @@ extension Features {
             audit: AuditStore(path: directory + "/audit.db", log: relay.log) { relay.auditStore },
             idempotencyLog: IdempotencyLog(path: directory + "/requests.db", log: relay.log) { relay.requestStore })
         self.init(services, node: relay)
+        examination = SelfExamination(services, relay)
+        upstreamChecker = UpstreamChecker(relay)
     }
 }
 
 struct RelaySource: NodeState {
     let relay: RelayHandle
 
+    var runtime: any NodeRuntime { relay }
     var history: HistoryFollower? { relay.mail?.isKept == true ? relay.mail : nil }
     var quarantine: QuarantinedItems { relay.pipeline.quarantine }
     var loopDelay: Duration { relay.health.loopDelay }

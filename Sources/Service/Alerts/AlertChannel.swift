@@ -26,10 +26,10 @@ struct AlertChannel: RecordValue, Equatable {
 
     /// Sends the alerts; returns the error text, or nil on success. Unlike mail, a webhook needs only this node's network to work.
     func send(_ alerts: [Alert], _ services: NodeServices) async -> String? {
-        let configuration = services.relay.configuration
+        let configuration = services.process.configuration
         let notice = AlertNotice(alerts: alerts, cluster: configuration.cluster.name, node: configuration.node.name)
         guard format != .mail else {
-            let answer = await services.relay.pipeline.submit(
+            let answer = await services.process.pipeline.submit(
                 notice: notice.lines.joined(separator: "\r\n"), subject: notice.subject,
                 from: Address(parsed: Array(from.utf8)), to: to.map { Address(parsed: Array($0.utf8)) })
             return if case .refused(let reply) = answer { reply.description } else { nil }

@@ -52,7 +52,7 @@ package final class AlertWatch: Sendable {
         while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
             let channels = await services.stored(AlertChannel.self)
             let (me, others) = (
-                services.relay.configuration.node.name, channels.isEmpty ? [] : await services.otherNodes()
+                services.process.configuration.node.name, channels.isEmpty ? [] : await services.otherNodes()
             )
             let live = others.filter(\.status.isAlive)
             guard !channels.isEmpty, live.count(where: { $0.name < me }) < AlertWatch.watchers else {

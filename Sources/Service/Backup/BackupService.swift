@@ -80,8 +80,8 @@ extension NodeServices {
             // `from` is inclusive, so append "0" to skip the key `after` and no other.
             return .json(try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).fromAudit())
         case "erasures":
-            // Use `relay.mail` instead of `history`, because erasures are kept even while the history is off.
-            let entries = try await relay.mail?.export { files throws(DatabaseError) in
+            // Use `storage.historyFiles` instead of `history`, because erasures are kept even while the history is off.
+            let entries = try await storage.historyFiles?.export { files throws(DatabaseError) in
                 try files.erasures.load()
                 return files.erasures.entries(after: after, limit: NodeServices.recordsPerPage)
             }.fromHistory()

@@ -75,7 +75,7 @@ struct BackupSurvey: Sendable {
 }
 
 extension NodeServices {
-    var backup: BackupAccess { BackupAccess(relay) }
+    var backup: BackupAccess { storage.backup }
 
     func backupOverview() async throws(ServiceError) -> BackupSurvey.Overview {
         let (store, history) = (try await backup.store()?.state().fromStore(), try await historyDays())

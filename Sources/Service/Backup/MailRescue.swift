@@ -58,13 +58,14 @@ package final class MailRescue: Sendable {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
             do {
                 // Ignore a failure to list the directory, which is reported separately as a broken disk.
-                let files = await thread.run { [directory = services.relay.directory] in try? directory.rescuedFiles() }
+                let files = await thread.run { [directory = services.process.directory] in try? directory.rescuedFiles()
+                }
                 for file in files ?? [] { try await rescue(file.journal, from: file.path) }
                 state.withLock { $0.failure = nil }
             } catch {
                 let reason = (error as? ServiceError)?.text ?? "\(error)"
                 guard state.withLock({ exchange(&$0.failure, with: reason) }) != reason else { continue }
-                services.relay.log.log("rescue-failed", .warning, [.init("reason", reason)])
+                services.process.log.log("rescue-failed", .warning, [.init("reason", reason)])
             }
         }
     }
@@ -99,7 +100,7 @@ package final class MailRescue: Sendable {
             isComplete = isComplete && answer.rejected.isEmpty
             guard answer.counts.held > 0 else { continue }
             state.withLock { ($0.held, $0.heldAt) = ($0.held + answer.counts.held, Clock.instant()) }
-            services.relay.log.log(
+            services.process.log.log(
                 "mail-rescued", .warning, [.init("journal", "\(journal)"), .init("count", "\(answer.counts.held)")])
         }
         try await finish(path, isComplete: isComplete)
@@ -112,7 +113,7 @@ package final class MailRescue: Sendable {
         }
         if let failure { throw failure }
         guard !isComplete else { return }
-        services.relay.log.log(
+        services.process.log.log(
             "rescue-failed", .error,
             [.init("reason", "some messages could not be queued; they remain in \(path).damaged")])
     }

@@ -106,7 +106,7 @@ struct MessageRestore: Sendable {
     /// Drops erased recipients and mail from erased senders. Under a new id, such mail would postdate the erasure and be recorded.
     private func withoutErased(_ messages: [BackupMessage]) async throws(ServiceError) -> [BackupMessage] {
         let times = try messages.map { message throws(ServiceError) in try Parse.id(message.id, "id").time }
-        guard let history = services.relay.mail else { return messages }
+        guard let history = services.storage.historyFiles else { return messages }
         return try await history.export { files throws(DatabaseError) in
             try files.erasures.load()
             return zip(messages, times).compactMap { message, accepted -> BackupMessage? in

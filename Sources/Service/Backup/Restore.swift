@@ -77,7 +77,7 @@ extension BackupService {
             try result.fromStore()
         case .records: try await restore(records: part.decoded(), store)
         case .erasures:
-            guard let follower = services.relay.mail else {
+            guard let follower = services.storage.historyFiles else {
                 throw ServiceError("this node records no erasures", .notFound)
             }
             try await follower.add(part.decoded()).intoHistory()

@@ -53,7 +53,7 @@ extension NodeServices {
         guard response.status == 200 || absence != nil else { return response }
         if !ensure.hasChanged {
             // Confirm with a majority: the local copy may be stale, or hold an earlier request's unconfirmed change.
-            guard isCurrent, await catchUp(), await relay.store()?.confirm(within: .seconds(10)) != false else {
+            guard isCurrent, await catchUp(), await storage.store()?.confirm(within: .seconds(10)) != false else {
                 return .error(
                     503, "no majority of the nodes confirms the present state; try again, or see baton status")
             }

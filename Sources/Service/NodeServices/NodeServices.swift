@@ -24,7 +24,11 @@ package struct NodeServices: Sendable {
         (self.audit, self.idempotencyLog) = (audit, idempotencyLog)
     }
 
-    package var relay: RelayHandle { state.relay }
+    package var process: any NodeProcess { state.runtime }
+    package var storage: any NodeStorage { state.runtime }
+    package var journals: any JournalMaintenance { state.runtime }
+    package var producers: any MailProducers { state.runtime }
+    package var claims: any ClaimService { state.runtime }
     package var history: HistoryFollower? { state.history }
 
     package func stored<Value: RecordValue>(_: Value.Type) async -> [Value] {
@@ -33,8 +37,7 @@ package struct NodeServices: Sendable {
 }
 
 package protocol NodeState: Sendable {
-    /// Direct access to the running relay, for operations that unit tests do not mock.
-    var relay: RelayHandle { get }
+    var runtime: any NodeRuntime { get }
     /// Nil while `history.retention` is "off".
     var history: HistoryFollower? { get }
     var quarantine: QuarantinedItems { get }

@@ -17,7 +17,7 @@ package struct SenderLog: Sendable {
     private static let maximumUnwritten = 10_000
 
     private let services: NodeServices
-    private var store: Store? { services.relay.requestStore }
+    private var store: Store? { services.storage.requestStore }
 
     package init(_ services: NodeServices) { self.services = services }
 
@@ -76,7 +76,7 @@ package struct SenderLog: Sendable {
 
     /// The entry without erased addresses; nil if it has none. It is dated 1 ms later, to replace the original on all nodes.
     private func redacted(_ entry: StoreEntry) -> StoreEntry? {
-        guard entry.collection == Refusals.rows.rawValue, let erasures = services.relay.mail?.erasures,
+        guard entry.collection == Refusals.rows.rawValue, let erasures = services.storage.historyFiles?.erasures,
             var mail: RefusedMail = try? entry.decoded(), let time = WallTime(rfc3339: mail.at),
             [mail.sender ?? "", mail.recipient ?? "", mail.reply].contains(where: {
                 erasures.isQuoted(in: $0, at: time)
@@ -90,7 +90,7 @@ package struct SenderLog: Sendable {
 
     /// Stores this node's activity until the task is cancelled.
     package func run() async {
-        let activity = services.relay.pipeline.activity
+        let activity = services.process.pipeline.activity
         var (clients, nextLoad, unwritten) = ([String: WallTime](), Clock.instant(), [StoreEntry]())
         repeat {
             // The store logs its failures, and `status` reports them.
@@ -122,7 +122,7 @@ package struct SenderLog: Sendable {
                 time: use.time)
         }
         let (rows, totals) = activity.takeRefusals()
-        guard let retention = services.relay.presentConfiguration.history.retention else { return entries }
+        guard let retention = services.process.presentConfiguration.history.retention else { return entries }
         for (kind, refusals, lifetime) in [
             (Refusals.rows, rows, min(retention, .days(7))), (.totals, totals, .days(31)),
         ] {

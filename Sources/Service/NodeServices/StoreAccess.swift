@@ -95,7 +95,7 @@ extension NodeServices {
 
     /// - Parameter feature: The feature's name in the plural, for the error message.
     package func requireStore(for feature: String) async throws(ServiceError) -> Store {
-        guard let store = await relay.store() else {
+        guard let store = await storage.store() else {
             throw ServiceError("\(feature) need cluster version 2: \(VersionGate.finalizeCommand)", .conflict)
         }
         return store
@@ -105,7 +105,7 @@ extension NodeServices {
     ///
     /// If it returns false, the local copy may be stale, so callers must write a change even if the copy seems to have it already.
     @discardableResult
-    package func catchUp() async -> Bool { await state.suppressionStore() == nil ? true : await relay.catchUpStore() }
+    package func catchUp() async -> Bool { await state.suppressionStore() == nil ? true : await storage.catchUpStore() }
 
     /// Like `catchUp`, but throws after a failure.
     package func waitForStore() async throws(ServiceError) {

@@ -41,8 +41,8 @@ extension ActionRequest.Filter {
 
     /// The request that lists a peer's matching messages.
     func listing(ids: [String], after: ULID? = nil, limit: Int) -> QueryEndpoint<QueueListAnswer> {
-        Endpoints.queue.query(ids.map { ("id", $0) }).query(query).query("limit", "\(limit)").query(
-            "after", after?.description)
+        Endpoints.queue.query(ids.map { ("id", $0) }).query(query).query("limit", "\(limit)")
+            .query("after", after?.description)
     }
 
     func queueFilter(ids: [String]) throws(ServiceError) -> QueueFilter {

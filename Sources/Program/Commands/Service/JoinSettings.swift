@@ -13,7 +13,7 @@ package struct JoinSettings: Codable, Sendable {
     private var failure: String?
 
     package static func offer(_ path: String, _ services: NodeServices) async {
-        await services.relay.answerJoiningHosts { client in
+        await services.process.answerJoiningHosts { client in
             let thread = WorkThread("join")
             defer { thread.stop() }
             let caller = Caller(name: "invitation", reason: "", origin: client, action: "setup")

@@ -64,8 +64,8 @@ package final class DomainWatch: Sendable {
     }
 
     private func review(isForListing: Bool) async {
-        let configuration = services.relay.presentConfiguration
-        let managed = await services.relay.managedKeys()
+        let configuration = services.process.presentConfiguration
+        let managed = await services.process.managedKeys()
         let all = managed.map(\.key) + configuration.domainKeys.all
         let due = (isForListing ? all : managed.filter { $0.state != .retired }.map(\.key)).filter { key in
             guard let check = check(of: key) else { return true }

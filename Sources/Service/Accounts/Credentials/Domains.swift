@@ -8,11 +8,11 @@ internal import Submission
 
 /// Operations on DKIM keys. Every node has all stored keys, so reading them needs no request to another node.
 extension CredentialService {
-    private var fileKeys: [DomainKey] { services.relay.presentConfiguration.domainKeys.all }
+    private var fileKeys: [DomainKey] { services.process.presentConfiguration.domainKeys.all }
 
     package func domains(checkedBy watch: DomainWatch) async -> DomainsAnswer {
         await watch.refresh()
-        let managed = await services.relay.managedKeys()
+        let managed = await services.process.managedKeys()
         let replaced = Set(managed.filter { $0.state == .signing }.map(\.key.recordName))
         let keys =
             managed.map { ($0.key, DomainsAnswer.Key($0)) }

@@ -33,7 +33,7 @@ extension SendingBackend {
     }
 
     package func storeRequests(_ entries: [StoredResponse]) async {
-        await services.idempotencyLog.add(entries, erasures: services.relay.mail?.erasures)
+        await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)
     }
 
     package func listRequests(_ request: RoutedRequest) async throws(ServiceError) -> [StoredResponse] {
@@ -53,6 +53,8 @@ extension SendingBackend {
         let query = [(name: "since", value: "\(max(newest ?? dayAgo, dayAgo).milliseconds)")]
         let peers = await services.gather(Endpoints.storedResponses.query(query), timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer)
-        if !entries.isEmpty { await services.idempotencyLog.add(entries, erasures: services.relay.mail?.erasures) }
+        if !entries.isEmpty {
+            await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)
+        }
     }
 }

@@ -7,7 +7,7 @@ internal import Primitives
 /// the clock of the node that received the request.
 extension AdminAPI {
     func examination(_ request: RoutedRequest) async -> ExaminationAnswer {
-        let own = await features.node.examine() + features.examination.dnsLines()
+        let own = await features.node.examine() + (features.examination?.dnsLines() ?? [])
         guard !isLocal(request) else { return ExaminationAnswer(lines: own, silent: []) }
         let peers = await services.gather(Endpoints.examination, timeout: PeerTimeout.examination)
         let others = peers.responses.flatMap(\.answer.lines)

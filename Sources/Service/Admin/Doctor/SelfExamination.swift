@@ -24,13 +24,17 @@ final class SelfExamination: Sendable {
     private static let longestPause = Duration.seconds(30)
 
     private let services: NodeServices
+    private let relay: RelayHandle
     private let state = Mutex(State())
     private let sleeper = Sleeper("doctor-timer")
 
-    init(_ services: NodeServices) { self.services = services }
+    init(_ services: NodeServices, _ relay: RelayHandle) {
+        self.services = services
+        self.relay = relay
+    }
 
     func problems(of upstreams: [UpstreamStatus]) -> [Problem] {
-        guard state.withLock({ $0.isRunning }), services.relay.presentConfiguration.delivery.checkInterval != nil else {
+        guard state.withLock({ $0.isRunning }), relay.presentConfiguration.delivery.checkInterval != nil else {
             return []
         }
         let (machine, domains) = state.withLock { ($0.machine, $0.domains.filter { $0.value.line.result == .fail }) }
@@ -46,7 +50,7 @@ final class SelfExamination: Sendable {
     private func machineProblem(_ line: ExaminationAnswer.Line, _ upstreams: [UpstreamStatus]) -> Problem? {
         var problem = problem(line, subject: line.check, you: "baton doctor")
         guard line.check == "mx" else { return problem }
-        let names = services.relay.presentConfiguration.upstreams.filter { $0.kind == .mx }.map(\.name)
+        let names = relay.presentConfiguration.upstreams.filter { $0.kind == .mx }.map(\.name)
         let direct = upstreams.filter { names.contains($0.name) }
         // A private name server may know the recipients' domains, and not the root that the check asks for.
         guard let first = direct.first, direct.allSatisfy({ $0.share ?? 0 == 0 }) else { return nil }
@@ -85,7 +89,7 @@ final class SelfExamination: Sendable {
     func run() async {
         state.withLock { $0.isRunning = true }
         while true {
-            let interval = services.relay.presentConfiguration.delivery.checkInterval
+            let interval = relay.presentConfiguration.delivery.checkInterval
             let isRequested = await sleeper.sleep(
                 seconds: min(interval ?? Self.longestPause, Self.longestPause).inSeconds)
             if Task.isCancelled { return }
@@ -94,7 +98,7 @@ final class SelfExamination: Sendable {
     }
 
     private func examine(domainsOlderThan age: Duration) async {
-        let (relay, began) = (services.relay, Clock.instant())
+        let began = Clock.instant()
         // While a node of the cluster is down, its address can be among the silent ones.
         let isComplete = await services.otherNodes().allSatisfy(\.status.isAlive)
         var machine = await relay.spoolLines() + relay.nameLines()
@@ -117,12 +121,12 @@ final class SelfExamination: Sendable {
     }
 
     private func examine(sourcesOlderThan age: Duration, at now: Instant) async {
-        let sources = SourceExamination.all(of: services.relay.presentConfiguration)
+        let sources = SourceExamination.all(of: relay.presentConfiguration)
         let names = sources.map(\.address.description)
         state.withLock { $0.sources = $0.sources.filter { names.contains($0.key) } }
         for (name, source) in zip(names, sources) where !Task.isCancelled {
             if let last = state.withLock({ $0.sources[name]?.at }), now - last < age { continue }
-            let lines = await source.lines(of: services.relay)
+            let lines = await source.lines(of: relay)
             state.withLock { $0.sources[name] = (lines, now) }
         }
     }

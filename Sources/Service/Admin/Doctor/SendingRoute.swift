@@ -14,7 +14,7 @@ extension AdminAPI {
         let peers = await services.gather(Endpoints.sending.query(request.query), timeout: PeerTimeout.listing)
         let others = peers.responses.flatMap(\.answer.nodes)
         var answer = SendingAnswer(nodes: (own + others).sorted { $0.name < $1.name }, silent: peers.silent)
-        let pending = await services.relay.managedKeys().filter {
+        let pending = await services.process.managedKeys().filter {
             $0.state == .pending && $0.key.domain == domain.lowercased()
         }
         if !pending.isEmpty { answer.pending = pending.map { SendingAnswer.Key($0.key) } }

@@ -1,6 +1,5 @@
 internal import Configuration
 internal import Node
-internal import NodeServices
 internal import Platform
 internal import Primitives
 internal import Relay
@@ -12,14 +11,14 @@ final class UpstreamChecker: Sendable {
     /// Longer than the pause of servers that delay their greeting on purpose.
     private static let patience = Duration.seconds(30)
 
-    private let services: NodeServices
+    private let relay: RelayHandle
     private let running = Mutex<Set<String>>([])
 
-    init(_ services: NodeServices) { self.services = services }
+    init(_ relay: RelayHandle) { self.relay = relay }
 
     /// Returns when its task is cancelled.
     func run() async {
-        let (relay, sleeper) = (services.relay, Sleeper("check-timer"))
+        let sleeper = Sleeper("check-timer")
         // Of what outdates an upstream's findings without changing its settings.
         var digests: [String: Int] = [:]
         while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
@@ -43,7 +42,7 @@ final class UpstreamChecker: Sendable {
             where !busy.contains(upstream.name) {
                 running.withLock { _ = $0.insert(upstream.name) }
                 Task(executorPreference: TaskPool.shared) {
-                    _ = await relay.check(upstream, patience: Self.patience)
+                    _ = await self.relay.check(upstream, patience: Self.patience)
                     self.running.withLock { _ = $0.remove(upstream.name) }
                 }
             }

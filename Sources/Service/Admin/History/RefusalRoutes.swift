@@ -31,10 +31,10 @@ extension AdminAPI {
                 notes.append("refused mail is missing: \(error)")
             }
         }
-        if isOnlyRefused, services.relay.requestStore == nil {
+        if isOnlyRefused, services.storage.requestStore == nil {
             notes.append("refused mail is recorded from cluster version 3 on")
         }
-        if query.isUncertain, await !services.relay.isActive(version: 4) {
+        if query.isUncertain, await !services.process.isActive(version: 4) {
             notes.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
         }
         if answer.mail.isEmpty, refused.isEmpty { notes += await obstacles(to: query, since: answer.since) }
@@ -44,7 +44,7 @@ extension AdminAPI {
 
     /// Notes that explain why this search cannot match anything.
     private func obstacles(to query: MailQuery, since start: String?) async -> [String] {
-        let configuration = services.relay.presentConfiguration
+        let configuration = services.process.presentConfiguration
         var notes: [String] = []
         if let subject = query.subject {
             if !configuration.history.hasSubjects {
@@ -68,7 +68,7 @@ extension AdminAPI {
 
     /// A warning that no key or user has this name; nil if one does.
     func unknownSender(_ name: String) async -> String? {
-        guard !services.relay.keys.has(name: name), services.relay.presentConfiguration.smtp.users[name] == nil,
+        guard !services.process.keys.has(name: name), services.process.presentConfiguration.smtp.users[name] == nil,
             await !services.stored(StoredUser.self).contains(where: { $0.name == name })
         else { return nil }
         return "no key or user is named \(name); see baton key list and baton user list"

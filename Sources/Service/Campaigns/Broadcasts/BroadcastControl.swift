@@ -7,7 +7,7 @@ internal import Relay
 extension CampaignService {
     package func broadcasts(key: String?, before: String?, limit: Int) async throws(ServiceError) -> BroadcastsAnswer {
         var answer = BroadcastsAnswer(broadcasts: [])
-        guard let store = await services.relay.store().map(BroadcastStore.init) else { return answer }
+        guard let store = await services.storage.store().map(BroadcastStore.init) else { return answer }
         try await store.forEach(before: before ?? "~", of: owner(key), at: services.state.time()) {
             broadcast in
             let hasRoom = answer.broadcasts.count < limit

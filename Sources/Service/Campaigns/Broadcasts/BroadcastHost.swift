@@ -26,7 +26,6 @@ package final class BroadcastHost: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    var relay: RelayHandle { services.relay }
     package var problems: [Problem] { stalled.withLock { $0 } }
 
     func wake() { sleeper.wake() }
@@ -39,17 +38,17 @@ package final class BroadcastHost: Sendable {
     }
 
     func heldSenders() async -> [SenderScope] {
-        await relay.read { $0.rulesInForce(at: $1) }.compactMap {
+        await services.producers.rulesInForce().compactMap {
             if case .sender(let scope) = $0.subject { scope } else { nil }
         }
     }
 
     func sender(of mail: BulkMail, key name: String) async throws(ServiceError) -> BulkSender {
-        guard let key = relay.keys.key(named: name) else {
+        guard let key = services.process.keys.key(named: name) else {
             throw ServiceError("the list's key \(name) does not exist; create it again with baton key add", .conflict)
         }
-        let size = Int(relay.presentConfiguration.smtp.maximumMessageSize.bytes)
-        do { return try await BulkSender(mail, key: key, maximumSize: size, relay.pipeline) } catch {
+        let size = Int(services.process.presentConfiguration.smtp.maximumMessageSize.bytes)
+        do { return try await BulkSender(mail, key: key, maximumSize: size, services.process.pipeline) } catch {
             throw ServiceError(error)
         }
     }
@@ -61,11 +60,11 @@ package final class BroadcastHost: Sendable {
             while !Task.isCancelled {
                 // Read `runs` first. Otherwise a step could end between the reads, and the next would use a stale status.
                 let known = runs.withLock { $0 }
-                let producers = await relay.read { $0.producers(at: $1) }
+                let producers = await services.producers.producerStatuses()
                 for (id, run) in known where run != nil && !producers.contains(where: { $0.journal == id }) {
                     runs.withLock { _ = $0.removeValue(forKey: id) }
                 }
-                let store = producers.isEmpty ? nil : await relay.store()
+                let store = producers.isEmpty ? nil : await services.storage.store()
                 for status in producers {
                     guard let store,
                         let run = known[status.journal, default: BroadcastRun(self, BroadcastStore(store: store))],
@@ -97,7 +96,7 @@ package final class BroadcastHost: Sendable {
         var (nextReview, nextReports, lastError) = (Clock.instant(), Clock.instant() + .minutes(1), "")
         while !Task.isCancelled {
             await upkeepSleeper.sleep(seconds: 0.5)
-            guard let store = await relay.store() else { continue }
+            guard let store = await services.storage.store() else { continue }
             do throws(ServiceError) {
                 try await activity.flush(to: ListStore(store: store))
                 guard Clock.instant() >= nextReview else { continue }
@@ -115,7 +114,7 @@ package final class BroadcastHost: Sendable {
     }
 
     private func report(_ error: ServiceError, after last: inout String) {
-        if error.text != last { relay.log.log("broadcast-failed", .error, [.init("reason", error.text)]) }
+        if error.text != last { services.process.log.log("broadcast-failed", .error, [.init("reason", error.text)]) }
         last = error.text
     }
 
@@ -125,7 +124,7 @@ package final class BroadcastHost: Sendable {
         for broadcast in try await store.unfinished(at: Clock.wall()) {
             if broadcast.isOrphaned, broadcast.isCancelled || broadcast.progress.sent != nil {
                 // If no majority is reachable, the next review tries again.
-                if await relay.isStoreCurrent() { _ = try await store.finish(broadcast, broadcast.progress) }
+                if await services.storage.isStoreCurrent() { _ = try await store.finish(broadcast, broadcast.progress) }
             } else if broadcast.state == .interrupted {
                 let reason =
                     broadcast.isStarted

@@ -28,7 +28,7 @@ struct BroadcastLauncher {
         self.store = store
         self.request = request
         self.draft = draft
-        let (id, now) = await service.host.relay.read { ($0.allotJournalID(at: $1), $1.wall) }
+        let (id, now) = await service.services.producers.allotJournalID()
         broadcast = Broadcast(id: id, definition: draft.definition, updated: now, now: now)
     }
 
@@ -37,7 +37,7 @@ struct BroadcastLauncher {
     /// The caller must hold the claim on the list.
     mutating func run() async throws(ServiceError) {
         var launch = Launch(
-            isDryRun: request.dryRun == true, detectsAbandoned: await service.host.relay.isActive(version: 3))
+            isDryRun: request.dryRun == true, detectsAbandoned: await services.process.isActive(version: 3))
         while let step = launch.step {
             do { launch.advance(try await perform(step)) } catch { launch.advance(.failed(error)) }
         }
@@ -64,7 +64,7 @@ struct BroadcastLauncher {
         case .recheck: return .found(try await checkAgainstOthers(includingUnstarted: true).cancelled)
         case .openJournal:
             let cursor = CursorRecord(BroadcastCursor().encoded)
-            return outcome(of: await service.host.relay.produce(.open(broadcast.id, cursor)))
+            return outcome(of: await services.producers.produce(.open(broadcast.id, cursor)))
         case .setStarted: return outcome(of: try await store.setStarted(broadcast.id))
         case .cancelOwn: return outcome(of: try await store.cancel(broadcast.id))
         }

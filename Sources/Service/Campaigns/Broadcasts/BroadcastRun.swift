@@ -38,7 +38,7 @@ struct BroadcastRun {
     /// Does the next piece of work. Returns whether the journal has changed.
     mutating func step(_ status: ProducerStatus, at now: WallTime) async throws(ServiceError) -> Bool {
         // Start only once the store has caught up, or it could lack a pause, a cancellation or an unsubscribe.
-        if progress == nil, await !host.relay.isStoreCurrent() { return false }
+        if progress == nil, await !host.services.storage.isStoreCurrent() { return false }
         // Before the broadcast is read: `baton reputation cancel` first cancels it, and then ends the hold.
         let held = status.inFlight == 0 && status.unfinished > 0 ? await host.heldSenders() : []
         guard var broadcast = try await store.find(status.journal, at: now) else {
@@ -48,7 +48,7 @@ struct BroadcastRun {
         if announcement != .complete, status.cursor.value == BroadcastCursor().encoded, !broadcast.isFinished {
             return try await announceStart(of: broadcast.id)
         }
-        if !broadcast.isPaused, host.relay.pipeline.quarantine.contains(broadcast.id.ulid) {
+        if !broadcast.isPaused, host.services.process.pipeline.quarantine.contains(broadcast.id.ulid) {
             // Store a quarantined broadcast as paused, so that older releases stop it too. On failure the next step retries.
             _ = try await store.setPaused(broadcast.id, true)
             broadcast.isPaused = true
@@ -96,7 +96,7 @@ struct BroadcastRun {
         while true {
             switch announcement {
             case .setStarted: guard try await store.setStarted(id) == .done else { return false }
-            case .catchUp: guard await host.relay.catchUpStore() else { return false }
+            case .catchUp: guard await host.services.storage.catchUpStore() else { return false }
             case .complete: return true
             }
             announcement.advance()
@@ -107,16 +107,19 @@ struct BroadcastRun {
     private func move(_ status: ProducerStatus, adding messages: [ProducedMessage] = [], to cursor: CursorRecord) async
         -> Bool
     {
-        await host.relay.produce(.append(status.journal, old: status.cursor, messages, new: cursor)) == .done
+        await host.services.producers.produce(.append(status.journal, old: status.cursor, messages, new: cursor))
+            == .done
     }
 
     /// Abandons a broadcast that stays missing from the store. It was stored before its journal opened, so the store is damaged.
     private mutating func abandon(_ status: ProducerStatus, at now: WallTime) async -> Bool {
         let since = missingSince ?? now
         missingSince = since
-        guard now - since > BroadcastRun.missingTimeout, await host.relay.isStoreCurrent() else { return false }
+        guard now - since > BroadcastRun.missingTimeout, await host.services.storage.isStoreCurrent() else {
+            return false
+        }
         let reason = "\(status.journal) is not in the store, so its remaining contacts get no mail"
-        host.relay.log.log("broadcast-failed", .error, [.init("reason", reason)])
+        host.services.process.log.log("broadcast-failed", .error, [.init("reason", reason)])
         return await move(status, to: CursorRecord())
     }
 
@@ -129,7 +132,7 @@ struct BroadcastRun {
         else {
             return false
         }
-        host.relay.log.log(
+        host.services.process.log.log(
             "broadcast-finished", .info,
             [
                 .init("id", broadcast.id.description), .init("state", progress.sent == nil ? "cancelled" : "sent"),
@@ -139,13 +142,11 @@ struct BroadcastRun {
     }
 
     private func cancelMessages(of broadcast: Broadcast) async -> Bool {
-        let ids = await host.relay.read { node, _ in
-            node.unfinishedMessages(in: broadcast.id).prefix(BroadcastRun.window)
-        }
-        return await withTaskGroup(of: CommandAnswer.self) { [relay = host.relay] group in
+        let ids = await host.services.producers.unfinishedMessages(in: broadcast.id, limit: BroadcastRun.window)
+        return await withTaskGroup(of: CommandAnswer.self) { [queue = host.services.queue] group in
             for id in ids {
                 group.addTask {
-                    await relay.command(Command(.cancel, id, by: "broadcast", reason: "the broadcast was cancelled"))
+                    await queue.perform(Command(.cancel, id, by: "broadcast", reason: "the broadcast was cancelled"))
                 }
             }
             return await group.reduce(false) { $0 || $1 == .done }
@@ -233,7 +234,7 @@ struct BroadcastRun {
         progress.cursor = cursor
         progress.inQueue += messages.count
         for (id, address, reason) in failures {
-            host.relay.log.log(
+            host.services.process.log.log(
                 "broadcast-contact-failed", .warning,
                 [.init("id", broadcast.id.description), .init("to", address), .init("reason", reason)])
             guard progress.failures.count < BroadcastRun.maximumFailures else { continue }
@@ -244,7 +245,7 @@ struct BroadcastRun {
 
     /// The domains whose contacts have to wait. Nodes before cluster version 3 cannot continue from a cursor with passes.
     private func suspendedDomains() async -> Set<String> {
-        let rules = await host.relay.read { $0.mayWrite(3) ? $0.rulesInForce(at: $1) : [] }
+        let rules = await host.services.process.isActive(version: 3) ? host.services.producers.rulesInForce() : []
         let waiting = rules.filter { $0.action == .hold || $0.action == .reject && $0.until != nil }
         return Set(waiting.compactMap { if case .toDomain(let domain) = $0.subject { domain } else { nil } })
     }

@@ -89,7 +89,7 @@ extension CampaignService {
 
     /// Removes an address from all lists on this node.
     package func erase(_ address: String) async throws(ServiceError) {
-        try await services.relay.store().map(ListStore.init)?.erase(address)
+        try await services.storage.store().map(ListStore.init)?.erase(address)
     }
 
     private static func checkCount(_ count: Int, _ field: String) throws(ServiceError) {

@@ -8,7 +8,7 @@ private let titles = "list-titles"
 
 extension NodeServices {
     package func title(ofList name: String, key: String) async throws(ServiceError) -> String? {
-        try await relay.store()?.bytes("\(key)\t\(name)", in: titles).map { String(decoding: $0, as: UTF8.self) }
+        try await storage.store()?.bytes("\(key)\t\(name)", in: titles).map { String(decoding: $0, as: UTF8.self) }
     }
 }
 

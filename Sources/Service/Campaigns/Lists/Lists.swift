@@ -7,7 +7,7 @@ extension CampaignService {
     private static let maximumSegments = 100
 
     package func lists(key: String?) async throws(ServiceError) -> ListsAnswer {
-        guard let store = await services.relay.store().map(ListStore.init) else { return ListsAnswer(lists: []) }
+        guard let store = await services.storage.store().map(ListStore.init) else { return ListsAnswer(lists: []) }
         var lists: [ListAnswer] = []
         for (id, created) in try await store.all(of: owner(key)) {
             lists.append(

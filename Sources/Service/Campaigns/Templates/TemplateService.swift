@@ -19,7 +19,7 @@ package struct TemplateService: Service {
     private static let maximumIDs = 10
 
     package func all() async throws(ServiceError) -> TemplatesAnswer {
-        guard let store = await services.relay.store() else { return TemplatesAnswer(templates: []) }
+        guard let store = await services.storage.store() else { return TemplatesAnswer(templates: []) }
         return TemplatesAnswer(templates: try await TemplateStore(store: store).all().newest)
     }
 

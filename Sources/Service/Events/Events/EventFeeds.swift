@@ -8,12 +8,12 @@ internal import SQLiteDatabase
 extension NodeServices {
     package func feedPage(_ query: FeedQuery, of user: String) async throws(ServiceError) -> FeedPage {
         // Older nodes reject a cursor with positions.
-        guard !query.isDescending, query.until == nil, await relay.isActive(version: 3) else {
+        guard !query.isDescending, query.until == nil, await process.isActive(version: 3) else {
             return try await withEvents { events throws(DatabaseError) in
                 try await events.log.pageByTime(query, of: user)
             }
         }
-        let node = relay.directory.replica.node
+        let node = process.directory.replica.node
         return try await withEvents { events throws(DatabaseError) in
             try await LogFeed(events.log, of: user, on: node).page(query) { position in
                 let peers = await gather(
@@ -31,7 +31,7 @@ extension NodeServices {
             throw ServiceError("expected user and after")
         }
         let slice = try await withEvents { events throws(DatabaseError) in
-            try await LogFeed(events.log, of: user, on: relay.directory.replica.node).slice(after: position)
+            try await LogFeed(events.log, of: user, on: process.directory.replica.node).slice(after: position)
         }
         guard let slice else { throw ServiceError("the position is not in this node's log", .notFound) }
         return slice

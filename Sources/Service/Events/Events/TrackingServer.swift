@@ -190,7 +190,7 @@ private final class TrackingService: HTTPService {
         if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
             // Without `http.trustedProxies`, treat any peer as a load balancer and use the last `X-Forwarded-For` address.
-            let trustsAnyPeer = services.relay.presentConfiguration.trustedProxies.isEmpty
+            let trustsAnyPeer = services.process.presentConfiguration.trustedProxies.isEmpty
             let forwarded = request.header("X-Forwarded-For")?.split(bytes: ",").last.flatMap {
                 trustsAnyPeer ? IPAddress(client: $0.trimmingScalars { $0 == " " }) : nil
             }

@@ -42,15 +42,15 @@ extension HistoryService {
     ) async throws(ServiceError) -> EraseAnswer {
         var answer = EraseAnswer(removed: 0, remains: [], silent: [])
         let node = await services.state.facts().name
-        // Use `relay.mail`, so that files left from before the history was disabled are erased too.
-        answer.removed = try await services.relay.mail?.erase(address, at: time, key: key).intoHistory() ?? 0
-        if let entry = services.relay.mail?.erasures.entry(for: address, at: time, key: key) {
+        // Use `storage.historyFiles`, so that files left from before the history was disabled are erased too.
+        answer.removed = try await services.storage.historyFiles?.erase(address, at: time, key: key).intoHistory() ?? 0
+        if let entry = services.storage.historyFiles?.erasures.entry(for: address, at: time, key: key) {
             answer.id = entry.id
             // Errors can be ignored: the store logs them, and `ErasureExchange` writes the entry later.
-            try? await services.relay.store()?.merge([entry.stored])
+            try? await services.storage.store()?.merge([entry.stored])
         }
         // Compact now: messages moved from a damaged journal may be in a newer one, which `ErasureSweeper` would skip.
-        await services.relay.compactOwnedJournals()
+        await services.journals.compactOwnedJournals()
         do throws(DatabaseError) {
             for spelling in spellings(of: address) { try await services.idempotencyLog.erase(spelling) }
         } catch {
@@ -63,7 +63,7 @@ extension HistoryService {
             answer.remains.append("possibly lists on \(node), which cannot be updated: \(error.text)")
         }
         do throws(DatabaseError) {
-            let names = try await services.relay.damagedFiles()
+            let names = try await services.journals.damagedFiles()
             answer.remains += names.map { "possibly \($0) on \(node), until you delete it" }
         } catch {
             answer.remains.append("possibly damaged files on \(node), which could not be listed: \(error)")
@@ -82,7 +82,8 @@ extension HistoryService {
         let reason: String? =
             switch progress {
             case .unknown: "has not received the erasure yet"
-            case .pending: services.relay.mail?.failure.map { "failed: \($0)" } ?? "rewriting the message history"
+            case .pending:
+                services.storage.historyFiles?.failure.map { "failed: \($0)" } ?? "rewriting the message history"
             case .unswept: sweeper.currentActivity
             case .complete: nil
             }

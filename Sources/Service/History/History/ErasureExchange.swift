@@ -16,7 +16,7 @@ final class ErasureExchange: Sendable {
     /// Call this before copying history, because one peer may still have rows that another peer has erased.
     func run(_ services: NodeServices, with members: [Membership.Member]) async throws(ServiceError) {
         guard members.contains(where: \.isReachable) else { return }
-        guard await services.relay.isActive(version: 3), let store = await services.relay.store() else {
+        guard await services.process.isActive(version: 3), let store = await services.storage.store() else {
             return try await services.fetchErasures(from: members)
         }
         try await services.waitForStore()
@@ -24,7 +24,7 @@ final class ErasureExchange: Sendable {
             "\(store.status.counts[ErasureExchange.collection] ?? 0) \(try await services.withErasures { $0.digest })"
         guard state != lastEqual.withLock({ $0 }) else { return }
         let stored = try await store.entries(in: ErasureExchange.collection, prefix: "").compactMap(Erasures.Entry.init)
-        try await services.relay.mail?.add(stored).intoHistory()
+        try await services.storage.historyFiles?.add(stored).intoHistory()
         let own = try await services.withErasures { $0.entries(after: "", limit: .max) }
         do { try await store.merge(Set(own).subtracting(stored).map(\.stored)) } catch { throw ServiceError(error) }
         lastEqual.withLock { $0 = state }

@@ -25,14 +25,12 @@ package final class ErasureSweeper: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    private var relay: RelayHandle { services.relay }
-
     /// The sweep's current step, as text for the operator.
     var currentActivity: String { activity.withLock { $0 } }
 
     /// Sweeps until the task is cancelled.
     package func run() async {
-        guard let history = relay.mail else { return }
+        guard let history = services.storage.historyFiles else { return }
         var nextStoreSweep = Clock.instant() + .hours(1)
         while !Task.isCancelled {
             var pause = 1.0
@@ -45,7 +43,7 @@ package final class ErasureSweeper: Sendable {
                 }
                 activity.withLock { $0 = "starting" }
             } catch {
-                relay.log.log("erasure-failed", .warning, [.init("reason", error.description)])
+                services.process.log.log("erasure-failed", .warning, [.init("reason", error.description)])
                 activity.withLock { $0 = "failed, and will try again: \(error)" }
                 pause = ErasureSweeper.pauseAfterFailure
             }
@@ -57,7 +55,7 @@ package final class ErasureSweeper: Sendable {
         let due = history.erasures.unswept
         guard let latest = due.map(\.time).max() else { return }
         activity.withLock { $0 = "rewriting trace and feedback files" }
-        try await relay.redactTracesAndFeedback()
+        try await services.journals.redactTracesAndFeedback()
         activity.withLock { $0 = "rewriting the responses to idempotent requests" }
         try await services.idempotencyLog.apply(history.erasures)
         try await SenderLog(services).applyErasures()
@@ -71,7 +69,7 @@ package final class ErasureSweeper: Sendable {
             let time = WallTime(milliseconds: latest)
             guard try await catchUp(openedBy: time, goesOn) else { return }
             activity.withLock { $0 = "discarding kept mail" }
-            while await !relay.discardErasedMail(history.erasures, keptBy: time) {
+            while await !services.journals.discardErasedMail(history.erasures, keptBy: time) {
                 guard await goesOn() else { return }
             }
             guard try await compact(openedBy: time, goesOn) else { return }
@@ -80,14 +78,14 @@ package final class ErasureSweeper: Sendable {
             guard try await sweepStore(history.erasures, goesOn) else { return }
         }
         try await history.markSwept(due).get()
-        relay.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
+        services.process.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
     }
 
     /// Waits until the store has other nodes' contact removals, then erases the addresses from the unsubscribes and the WAL.
     private func sweepStore(_ erasures: Erasures, _ goesOn: () async -> Bool) async throws(DatabaseError) -> Bool {
-        guard let store = await relay.store() else { return true }
+        guard let store = await services.storage.store() else { return true }
         activity.withLock { $0 = "rewriting the store" }
-        while await !relay.isStoreCurrent() {
+        while await !services.storage.isStoreCurrent() {
             guard await goesOn() else { return false }
         }
         try await Unsubscriptions(store: store).apply(erasures)
@@ -102,18 +100,18 @@ package final class ErasureSweeper: Sendable {
         activity.withLock { $0 = "catching up on journals" }
         var targets: [String: UInt64] = [:]
         repeat {
-            let files = try await relay.journalFiles(openedBy: time)
+            let files = try await services.journals.journalFiles(openedBy: time)
             if !files.isSubset(of: targets.keys) {
                 let peers = await services.gather(
                     Endpoints.historyPart["committed"].returning([String: UInt64].self), timeout: PeerTimeout.listing)
                 // A local replica may be of a retired journal, so take targets only from owned journals and from peers.
-                var offsets = await relay.committedOffsets(ownedOnly: true)
+                var offsets = await services.journals.committedOffsets(ownedOnly: true)
                 for (_, theirs) in peers.responses {
                     offsets.merge(theirs, uniquingKeysWith: max)
                 }
                 targets.merge(offsets) { first, _ in first }
             }
-            let own = await relay.committedOffsets()
+            let own = await services.journals.committedOffsets(ownedOnly: false)
             if files.allSatisfy({ own[$0] ?? 0 >= targets[$0] ?? .max }) { return true }
         } while await goesOn()
         return false
@@ -123,17 +121,17 @@ package final class ErasureSweeper: Sendable {
     private func compact(
         openedBy time: WallTime, _ goesOn: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
-        guard try await !relay.journalFiles(openedBy: time).isEmpty else { return true }
+        guard try await !services.journals.journalFiles(openedBy: time).isEmpty else { return true }
         activity.withLock { $0 = "compacting journals" }
-        await relay.compactJournals()
+        await services.journals.compactJournals()
         var (requestAt, pause) = (Clock.instant(), ErasureSweeper.requestPauses.lowerBound)
         repeat {
-            let files = try await relay.journalFiles(openedBy: time)
-            if await relay.isCompactionPending() {
+            let files = try await services.journals.journalFiles(openedBy: time)
+            if await services.journals.isCompactionPending() {
                 guard Clock.instant() >= requestAt else { continue }
                 _ = await services.askPeers(Endpoints.compactJournals.request(), timeout: PeerTimeout.listing)
                 (requestAt, pause) = (Clock.instant() + pause, min(pause * 2, ErasureSweeper.requestPauses.upperBound))
-            } else if await files.isSubset(of: relay.committedOffsets().keys) {
+            } else if await files.isSubset(of: services.journals.committedOffsets(ownedOnly: false).keys) {
                 // Compaction is done, and no file of a retired journal remains.
                 return true
             }

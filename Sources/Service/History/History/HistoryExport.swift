@@ -12,7 +12,7 @@ extension NodeServices {
     package func exportHistory(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
         switch request.parameter {
         case "overview": return .json(try await requireHistory().overview().fromHistory())
-        case "committed": return .json(await relay.committedOffsets())
+        case "committed": return .json(await journals.committedOffsets(ownedOnly: false))
         case "erasures":
             // Served even while the history is off. The page is empty if the peer's digest shows that it has the same entries.
             let (after, digest) = (request.value("after") ?? "", request.value("digest"))
@@ -46,7 +46,9 @@ extension NodeServices {
     func withErasures<Value: Sendable>(
         _ work: @escaping @Sendable (Erasures) -> Value
     ) async throws(ServiceError) -> Value {
-        guard let follower = relay.mail else { throw ServiceError("this node records no erasures", .notFound) }
+        guard let follower = storage.historyFiles else {
+            throw ServiceError("this node records no erasures", .notFound)
+        }
         return try await follower.export { history throws(DatabaseError) in
             try history.erasures.load()
             return work(history.erasures)

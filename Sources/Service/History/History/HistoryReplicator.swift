@@ -38,7 +38,7 @@ package final class HistoryReplicator: Sendable {
 
     package init(_ services: NodeServices) { self.services = services }
 
-    private var log: LogWriter { services.relay.log }
+    private var log: LogWriter { services.process.log }
 
     /// The copying progress. If the situation has changed since the last complete round, reports `comparing` and starts a round.
     package func progress(_ members: [Membership.Member], _ history: HistoryFollower) -> HistoryProgress {

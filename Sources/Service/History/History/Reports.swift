@@ -124,7 +124,7 @@ extension HistoryService {
     private func reportHere(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         let history = try services.requireHistory()
         var query = query
-        query.reportingUpstreams = services.relay.reportingUpstreams
+        query.reportingUpstreams = services.process.reportingUpstreams
         return ReportAnswer(query, try await history.report(query).fromHistory(), isShared: true)
     }
 }

@@ -23,12 +23,12 @@ package final class FeedbackServer: Sendable {
     init(
         _ configuration: Configuration, services: NodeServices, fetch: WebFetch?
     ) throws(HTTPServerError) {
-        let relay = services.relay
-        relay.feedback.connect(
+        let process = services.process
+        process.feedback.connect(
             to: FeedbackDesk.PeerLine(
                 askAll: { await services.sendFeedbackToAll($0) }, ask: { await services.sendFeedback($0, $1) }))
         api = FeedbackAPI(
-            relay.feedback, log: relay.log, proofs: try FeedbackServer.proofs(configuration),
+            process.feedback, log: process.log, proofs: try FeedbackServer.proofs(configuration),
             fetch: fetch ?? WebFetch.curl(on: thread))
         server = try ReloadableServer(
             "feedback.listen", on: configuration.feedback.listen, try FeedbackServer.options(configuration),
@@ -121,9 +121,9 @@ extension NodeServices {
     ) async -> (answers: [(node: String, body: [UInt8])], silent: [String]) {
         // A new node knows no peers until they connect. Count the unknown ones as not responding, so that the provider gets 503
         // and repeats a report that one of them could match.
-        let (membership, isStarting) = (await state.membership(), relay.keys.isCatchingUp)
+        let (membership, isStarting) = (await state.membership(), process.keys.isCatchingUp)
         let known = 1 + membership.others.count + membership.forgotten.count
-        let unmet = isStarting || known < relay.presentConfiguration.cluster.replicas ? ["unknown nodes"] : []
+        let unmet = isStarting || known < process.presentConfiguration.cluster.replicas ? ["unknown nodes"] : []
         let all = await askPeers(Endpoints.feedback.request(bytes: body), membership.others, PeerTimeout.listing)
         let good = all.answers.filter { $0.response.status == 200 }
         let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)
@@ -131,14 +131,14 @@ extension NodeServices {
     }
 
     fileprivate func sendFeedback(_ node: String, _ body: [UInt8]) async -> [UInt8]? {
-        if await node == state.facts().name { return await relay.feedback.answer(peer: body) }
+        if await node == state.facts().name { return await process.feedback.answer(peer: body) }
         let response = await ask(node, Endpoints.feedback.request(bytes: body), timeout: PeerTimeout.command)
         return response.flatMap { $0.status == 200 ? $0.body : nil }
     }
 
     /// Handles another node's lookup of a message, or an event that it forwards.
     package func answerFeedback(_ message: FeedbackMessage) async throws(ServiceError) -> HTTPResponse {
-        guard let answer = await relay.feedback.answer(peer: message.bytes) else {
+        guard let answer = await process.feedback.answer(peer: message.bytes) else {
             throw ServiceError("this node records no feedback", .notFound)
         }
         return HTTPResponse(contentType: "application/json", body: answer)

@@ -11,7 +11,7 @@ extension NodeServices {
             while let entries: [Erasures.Entry] = try await askHistory(member, "erasures", query),
                 let last = entries.last?.hash, last > query["after"] ?? ""
             {
-                try await relay.mail?.add(entries).intoHistory()
+                try await storage.historyFiles?.add(entries).intoHistory()
                 query["after"] = last
             }
         }

@@ -1,0 +1,89 @@
+package import Configuration
+package import Logging
+package import MailHistory
+package import Node
+package import Primitives
+package import Relay
+package import SQLiteDatabase
+package import Store
+package import Submission
+
+/// The facilities that exist only in a running node. Unit tests do not mock them.
+package typealias NodeRuntime = NodeProcess & NodeStorage & JournalMaintenance & MailProducers & ClaimService
+
+/// The process's settings, credentials and shared components.
+package protocol NodeProcess: Sendable {
+    /// As it was when the process started.
+    var configuration: Configuration { get }
+    /// As it is after the last reload.
+    var presentConfiguration: Configuration { get }
+    var directory: DataDirectory { get }
+    var log: LogWriter { get }
+    var pipeline: Pipeline { get }
+    var keys: SendingKeys { get }
+    var feedback: FeedbackDesk { get }
+    var reportingUpstreams: Set<String> { get }
+
+    /// Whether the cluster has been finalized to this version.
+    func isActive(version: UInt32) async -> Bool
+    func managedKeys() async -> [ManagedKey]
+    func answerJoiningHosts(with responder: @escaping Joining.Responder) async
+}
+
+/// The node's databases. A store is nil until the cluster version that introduced it is active.
+package protocol NodeStorage: Sendable {
+    var auditStore: Store? { get }
+    var requestStore: Store? { get }
+    /// Unlike `NodeState.history`, also set while the history is off, because its files and erasures remain.
+    var historyFiles: HistoryFollower? { get }
+    var backup: BackupAccess { get }
+
+    func store() async -> Store?
+    func isStoreCurrent() async -> Bool
+    func catchUpStore() async -> Bool
+}
+
+/// What an erasure needs to remove an address from journals and traces.
+package protocol JournalMaintenance: Sendable {
+    func journalFiles(openedBy time: WallTime) async throws(DatabaseError) -> Set<String>
+    func damagedFiles() async throws(DatabaseError) -> [String]
+    func committedOffsets(ownedOnly: Bool) async -> [String: UInt64]
+    func compactJournals() async
+    func compactOwnedJournals() async
+    func isCompactionPending() async -> Bool
+    func discardErasedMail(_ erasures: Erasures, keptBy time: WallTime) async -> Bool
+    func redactTracesAndFeedback() async throws(DatabaseError)
+}
+
+/// The journals into which broadcasts queue their mail.
+package protocol MailProducers: Sendable {
+    func allotJournalID() async -> (id: JournalID, time: WallTime)
+    func produce(_ request: ProducerRequest) async -> RecordOutcome
+    func producerStatuses() async -> [ProducerStatus]
+    func unfinishedMessages(in journal: JournalID, limit: Int) async -> [MessageID]
+    func rulesInForce() async -> [MailRule]
+}
+
+/// Keeps two nodes from handling the same request at once.
+package protocol ClaimService: Sendable {
+    /// - Parameter voters: Nil for all nodes.
+    func claim(_ name: String, among voters: [ReplicaID]?) async -> RequestClaim?
+    func release(_ claim: RequestClaim)
+}
+
+extension RelayHandle: NodeRuntime {
+    package var historyFiles: HistoryFollower? { mail }
+    package var backup: BackupAccess { BackupAccess(self) }
+
+    package func allotJournalID() async -> (id: JournalID, time: WallTime) {
+        await read { ($0.allotJournalID(at: $1), $1.wall) }
+    }
+
+    package func producerStatuses() async -> [ProducerStatus] { await read { $0.producers(at: $1) } }
+
+    package func unfinishedMessages(in journal: JournalID, limit: Int) async -> [MessageID] {
+        await read { node, _ in Array(node.unfinishedMessages(in: journal).prefix(limit)) }
+    }
+
+    package func rulesInForce() async -> [MailRule] { await read { $0.rulesInForce(at: $1) } }
+}

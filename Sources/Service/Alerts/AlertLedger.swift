@@ -2,36 +2,41 @@ internal import Primitives
 
 /// The alerts already sent to a channel. Nodes exchange their ledgers, so that another can take over without duplicates.
 package struct AlertLedger: Codable, Sendable {
+    private enum CodingKeys: String, CodingKey {
+        case sent = "told"
+        case failures, lastError
+    }
+
     private static let maximumOpen = 200
     private static let perNotice = 20
     private static let flapMemory = Duration.minutes(30)
 
-    private var told: [Alert.Key: Alert] = [:]
+    private var sent: [Alert.Key: Alert] = [:]
     /// This node's failed attempts since its last success.
     var failures = 0
     var lastError: String?
 
-    var open: [Alert] { told.values.filter { $0.ended == nil }.sorted { $0.key.text < $1.key.text } }
+    var open: [Alert] { sent.values.filter { $0.ended == nil }.sorted { $0.key.text < $1.key.text } }
 
-    mutating func merge(_ other: AlertLedger) { record(Array(other.told.values)) }
+    mutating func merge(_ other: AlertLedger) { record(Array(other.sent.values)) }
 
     mutating func record(_ alerts: [Alert]) {
-        for alert in alerts where alert.version > told[alert.key]?.version ?? .min { told[alert.key] = alert }
+        for alert in alerts where alert.version > sent[alert.key]?.version ?? .min { sent[alert.key] = alert }
     }
 
     /// Returns the new and resolved alerts to send next. The caller must `record` them once they are sent.
     mutating func news(_ sightings: Sightings, onlyDegraded: Bool, at now: Now) -> [Alert] {
         let time = now.wall.milliseconds
-        told = told.filter { $0.value.ended ?? time > time - AlertLedger.flapMemory.milliseconds }
+        sent = sent.filter { $0.value.ended ?? time > time - AlertLedger.flapMemory.milliseconds }
         let open = open
         var news: [Alert] = []
         for var alert in sightings.due {
-            if let known = told[alert.key], known.ended == nil {
+            if let known = sent[alert.key], known.ended == nil {
                 // The alert was already sent, so only update its text and its list of nodes.
                 (alert.started, alert.version, alert.isFlapping) = (known.started, known.version, known.isFlapping)
-                told[alert.key] = alert
+                sent[alert.key] = alert
             } else if alert.key.severity == "degraded" || !onlyDegraded && open.count < AlertLedger.maximumOpen {
-                alert.isFlapping = told[alert.key] != nil
+                alert.isFlapping = sent[alert.key] != nil
                 news.append(alert)
             }
         }
@@ -39,7 +44,7 @@ package struct AlertLedger: Codable, Sendable {
             alert.ended = max(time, alert.started)
             news.append(alert)
         }
-        for index in news.indices { news[index].version = max(time, (told[news[index].key]?.version ?? 0) &+ 1) }
+        for index in news.indices { news[index].version = max(time, (sent[news[index].key]?.version ?? 0) &+ 1) }
         return Array(news.prefix(AlertLedger.perNotice))
     }
 }

@@ -37,7 +37,7 @@ package struct NodeFacts: Sendable {
     package var syncTime = Histogram()
     package var refusals: [RefusalKey: UInt64] = [:]
     /// The counts of feedback events, by upstream and kind.
-    package var feedback: [FeedbackDesk.CountKey: UInt64] = [:]
+    package var feedback: [FeedbackRecorder.CountKey: UInt64] = [:]
     package var clientConnections = 0
     package var drain: DrainProgress?
     /// The certificates that this node uses.

@@ -21,7 +21,7 @@ package protocol NodeProcess: Sendable {
     var log: LogWriter { get }
     var pipeline: Pipeline { get }
     var keys: SendingKeys { get }
-    var feedback: FeedbackDesk { get }
+    var feedback: FeedbackRecorder { get }
     var reportingUpstreams: Set<String> { get }
 
     /// Whether the cluster has been finalized to this version.

@@ -179,13 +179,13 @@ extension QueueService {
     {
         var theirs = asked
         theirs.ids = ids
-        guard let told = await act(theirs, at: owner) else {
+        guard let response = await act(theirs, at: owner) else {
             for id in ids { answer.count("noAnswer", id) }
             if !answer.silent.contains(owner) { answer.silent.append(owner) }
             return
         }
-        answer.addOutcomes(of: told)
-        let lost = ids.count - told.outcomes.values.reduce(0, +)
+        answer.addOutcomes(of: response)
+        let lost = ids.count - response.outcomes.values.reduce(0, +)
         if lost > 0 { answer.outcomes[CommandAnswer.tryAgain.rawValue, default: 0] += lost }
     }
 

@@ -140,7 +140,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
         do {
             let status = try client.call(Endpoints.status)
             guard let missing = goal.missing(status) else {
-                return try told(arguments, reached: true, "\(name): \(status.summary)", since: began)
+                return try reportWait(arguments, reached: true, "\(name): \(status.summary)", since: began)
             }
             text = missing
         } catch let failure as CommandFailure where failure.code == 3 {
@@ -148,7 +148,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
             isSilent = true
         }
         guard Clock.instant() < end else {
-            let code = try told(arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
+            let code = try reportWait(arguments, reached: false, "timed out waiting for \(name): \(text)", since: began)
             return isSilent ? 3 : code
         }
         if text != last, isatty(STDERR_FILENO) == 1 { Output.error("waiting: \(text)") }
@@ -158,7 +158,7 @@ private func wait(_ arguments: Arguments) async throws -> Int32 {
     }
 }
 
-private func told(_ arguments: Arguments, reached: Bool, _ text: String, since: Instant) throws -> Int32 {
+private func reportWait(_ arguments: Arguments, reached: Bool, _ text: String, since: Instant) throws -> Int32 {
     let waited = (Clock.instant() - since).inSeconds
     try arguments.output(WaitAnswer(reached: reached, text: text, waitedSeconds: waited)) { Output.line(text) }
     return reached ? 0 : 1

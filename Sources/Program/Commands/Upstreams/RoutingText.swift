@@ -46,11 +46,11 @@ enum RoutingText {
             lines.append(
                 cut("at \(printable(provider.name))  trust \(provider.trust), \(state) · \(counts)", TextTable.width))
             if provider.resultsInBlock > 0 {
-                let told =
+                let feedbackNote =
                     provider.refusedInBlockByFeedback > 0
                     ? " (\(grouped(provider.refusedInBlockByFeedback)) reported by feedback)" : ""
                 lines.append(
-                    "             \(grouped(provider.refusedInBlock)) of \(grouped(provider.resultsInBlock)) results refused\(told)"
+                    "             \(grouped(provider.refusedInBlock)) of \(grouped(provider.resultsInBlock)) results refused\(feedbackNote)"
                 )
             }
             if !provider.lastReply.isEmpty {

@@ -62,31 +62,31 @@ package final class ErasureSweeper: Sendable {
         // Before version 2 journals cannot be compacted, which `baton erase` reports.
         if await services.state.status().versions.mayWrite(2) {
             let patientUntil = Clock.instant() + ErasureSweeper.patience
-            func goesOn() async -> Bool {
+            func waitToRetry() async -> Bool {
                 await sleeper.sleep(seconds: ErasureSweeper.poll)
                 return !Task.isCancelled && (Clock.instant() < patientUntil || history.erasures.unswept == due)
             }
             let time = WallTime(milliseconds: latest)
-            guard try await catchUp(openedBy: time, goesOn) else { return }
+            guard try await catchUp(openedBy: time, waitToRetry) else { return }
             activity.withLock { $0 = "discarding kept mail" }
             while await !services.journals.discardErasedMail(history.erasures, keptBy: time) {
-                guard await goesOn() else { return }
+                guard await waitToRetry() else { return }
             }
-            guard try await compact(openedBy: time, goesOn) else { return }
+            guard try await compact(openedBy: time, waitToRetry) else { return }
             activity.withLock { $0 = "rewriting the event log" }
             try await services.state.eventServices()?.log.applyErasures()
-            guard try await sweepStore(history.erasures, goesOn) else { return }
+            guard try await sweepStore(history.erasures, waitToRetry) else { return }
         }
         try await history.markSwept(due).get()
         services.process.log.log("erasure-applied", .info, [.init("count", "\(due.count)")])
     }
 
     /// Waits until the store has other nodes' contact removals, then erases the addresses from the unsubscribes and the WAL.
-    private func sweepStore(_ erasures: Erasures, _ goesOn: () async -> Bool) async throws(DatabaseError) -> Bool {
+    private func sweepStore(_ erasures: Erasures, _ waitToRetry: () async -> Bool) async throws(DatabaseError) -> Bool {
         guard let store = await services.storage.store() else { return true }
         activity.withLock { $0 = "rewriting the store" }
         while await !services.storage.isStoreCurrent() {
-            guard await goesOn() else { return false }
+            guard await waitToRetry() else { return false }
         }
         try await Unsubscriptions(store: store).apply(erasures)
         try await store.truncateLog()
@@ -95,7 +95,7 @@ package final class ErasureSweeper: Sendable {
 
     /// Waits for the frames that peers have committed so far, because a lagging copy may show a finished message as still queued.
     private func catchUp(
-        openedBy time: WallTime, _ goesOn: () async -> Bool
+        openedBy time: WallTime, _ waitToRetry: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
         activity.withLock { $0 = "catching up on journals" }
         var targets: [String: UInt64] = [:]
@@ -113,13 +113,13 @@ package final class ErasureSweeper: Sendable {
             }
             let own = await services.journals.committedOffsets(ownedOnly: false)
             if files.allSatisfy({ own[$0] ?? 0 >= targets[$0] ?? .max }) { return true }
-        } while await goesOn()
+        } while await waitToRetry()
         return false
     }
 
     /// Asks the journals' owners to append checkpoints, and waits until this node's copies are compacted or deleted.
     private func compact(
-        openedBy time: WallTime, _ goesOn: () async -> Bool
+        openedBy time: WallTime, _ waitToRetry: () async -> Bool
     ) async throws(DatabaseError) -> Bool {
         guard try await !services.journals.journalFiles(openedBy: time).isEmpty else { return true }
         activity.withLock { $0 = "compacting journals" }
@@ -135,7 +135,7 @@ package final class ErasureSweeper: Sendable {
                 // Compaction is done, and no file of a retired journal remains.
                 return true
             }
-        } while await goesOn()
+        } while await waitToRetry()
         return false
     }
 }

@@ -58,7 +58,7 @@ package struct JSONBody {
         }
     }
 
-    /// Reads the body as the sending API does, and rejects fields that `read` does not consume: a misspelt one could send mail to the wrong people.
+    /// Rejects the fields that `read` does not consume. It parses the body with the reader of the sending API.
     package func readFields<Value>(_ read: (inout ObjectReader) throws(RequestError) -> Value) throws(ServiceError)
         -> Value
     {

@@ -57,7 +57,7 @@ package final class EventHost: @unchecked Sendable {
         }
         tasks = [
             Task(executorPreference: TaskPool.shared) { [collector] in await collector.run() },
-            Task(executorPreference: TaskPool.shared) { [self, host] in await keepUp(host) },
+            Task(executorPreference: TaskPool.shared) { [self, host] in await runUpkeep(host) },
             Task(executorPreference: TaskPool.shared) { [log, mail = host.mail] in await mail?.follow(log) },
         ]
     }
@@ -126,7 +126,7 @@ package final class EventHost: @unchecked Sendable {
 
     // MARK: Upkeep
 
-    private func keepUp(_ host: NodeHost) async {
+    private func runUpkeep(_ host: NodeHost) async {
         while !Task.isCancelled {
             var isBusy = false
             let settings = host.eventSettings.withLock { $0.limits }

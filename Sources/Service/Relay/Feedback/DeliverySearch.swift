@@ -6,7 +6,7 @@ internal import SMTP
 internal import Synchronization
 
 /// Finds the delivery that a report is about: in the index of this node's deliveries, or else in the message history.
-extension FeedbackDesk {
+extension FeedbackRecorder {
     /// A transaction without a result is forgotten after this time, the longest wait for the reply to the final dot.
     static let longestTransaction = Duration.minutes(10)
 
@@ -84,7 +84,7 @@ extension FeedbackDesk {
         let isAnyRecipient = address.isEmpty && namesTransactions(upstream)
         let (all, now) = (state.withLock { $0.inFlight }, Clock.instant())
         return all.contains { key, flight in
-            guard flight.upstream == upstream, now - flight.since < FeedbackDesk.longestTransaction else {
+            guard flight.upstream == upstream, now - flight.since < FeedbackRecorder.longestTransaction else {
                 return false
             }
             return message.map { $0 == key.message } ?? (isAnyRecipient || canonicalAddress(flight.address) == address)

@@ -4,7 +4,7 @@ internal import Primitives
 internal import SMTP
 
 /// Matches reported events to sent messages, and chooses the node that records them.
-extension FeedbackDesk {
+extension FeedbackRecorder {
     /// Records an upstream's events. Returns once each is on disk.
     ///
     /// - Parameters:
@@ -13,7 +13,7 @@ extension FeedbackDesk {
     ///   - quote: The text of a plain bounce.
     package func record(
         _ events: [ReportedEvent], upstream: String, source: String, header: [UInt8] = [], quote: String? = nil
-    ) async -> Taken {
+    ) async -> RecordingResult {
         let batch = Batch(upstream: upstream, source: source, header: header, quote: quote)
         var own: [(ReportedEvent, SentIndex.Sent?)] = []
         var others: [ReportedEvent] = []
@@ -91,11 +91,13 @@ extension FeedbackDesk {
     }
 
     /// Passes each new event to the node that sent its message. If no node claims an event, repeats with a search of the history.
-    private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async -> Taken {
+    private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async
+        -> RecordingResult
+    {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
         let isShared = searches ? await state.withLock { $0.outlets }?.areReportsShared() == true : false
         var unowned: [ReportedEvent] = []
-        var taken = Taken()
+        var taken = RecordingResult()
         // A mailed report covers one transaction, so a node that sent to any of its addresses owns all of its events.
         let hasReportOwner =
             batch.source == "report" && matches.contains { $0.matches.contains { $0.knowledge == .own } }
@@ -109,10 +111,11 @@ extension FeedbackDesk {
                 unowned.append(event)
             } else if !isOwnerPresent, known.contains(where: { $0.1.isInFlight == true }) {
                 taken.tryAgain = "the upstream has not answered the message's final dot yet"
-            } else if mayKnow, !isOwnerPresent, event.isRecentTaggedBounce, !isShared || FeedbackDesk.home(known) == nil
+            } else if mayKnow, !isOwnerPresent, event.isRecentTaggedBounce,
+                !isShared || FeedbackRecorder.home(known) == nil
             {
                 taken.tryAgain = "a node that may have sent the message is not responding"
-            } else if let home = FeedbackDesk.home(known) {
+            } else if let home = FeedbackRecorder.home(known) {
                 groups[home, default: []].append(event)
             } else if event.tag != nil {
                 // The tag identifies the message, even though no node remembers sending it.
@@ -124,7 +127,7 @@ extension FeedbackDesk {
             }
         }
         for (home, events) in groups.sorted(by: { $0.key < $1.key }) {
-            taken.add(home == me ? await recordHere(events, batch) : await hand(events, to: home, batch))
+            taken.add(home == me ? await recordHere(events, batch) : await forward(events, to: home, batch))
         }
         if !unowned.isEmpty { taken.add(await takeWithPeers(unowned, batch, searches: true)) }
         return taken
@@ -136,16 +139,16 @@ extension FeedbackDesk {
         return (owners.isEmpty ? known.filter { $0.match.knowledge == .copy } : owners).map(\.node).min()
     }
 
-    private func hand(_ events: [ReportedEvent], to node: String, _ batch: Batch) async -> Taken {
+    private func forward(_ events: [ReportedEvent], to node: String, _ batch: Batch) async -> RecordingResult {
         let body = await state.withLock { $0.peers }?.ask(node, PeerFeedback.encode(batch.question(.record, events)))
         let answer: PeerFeedback.Answer? = body.flatMap { PeerFeedback.decode($0) }
         if let taken = answer?.taken { return taken }
-        var taken = Taken()
+        var taken = RecordingResult()
         taken.tryAgain = "\(node), which knows the message, is not responding"
         return taken
     }
 
-    private func recordHere(_ events: [ReportedEvent], _ batch: Batch) async -> Taken {
+    private func recordHere(_ events: [ReportedEvent], _ batch: Batch) async -> RecordingResult {
         await write(zip(events, await search(events, batch.upstream)).map { ($0, $1.sent) }, batch)
     }
 

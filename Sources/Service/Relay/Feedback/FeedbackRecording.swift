@@ -61,12 +61,12 @@ struct MatchedReport: Sendable {
 }
 
 /// Records matched reports on this node.
-extension FeedbackDesk {
+extension FeedbackRecorder {
     /// Stores the new reports, then publishes their effects to the log, the counters and the node.
     ///
     /// Resends and bounce notices are queued before a report is stored, so a crash can duplicate a notice but loses neither.
-    func write(_ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch) async -> Taken {
-        var taken = Taken()
+    func write(_ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch) async -> RecordingResult {
+        var taken = RecordingResult()
         guard !events.isEmpty else { return taken }
         guard let outlets = state.withLock({ $0.outlets }) else {
             taken.tryAgain = "\(me) has no upstream that reports back"
@@ -116,7 +116,7 @@ extension FeedbackDesk {
 
     /// Determines each event's message and recipient. Unmatched and already stored events are only counted in `taken`.
     private func identify(
-        _ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch, _ taken: inout Taken
+        _ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch, _ taken: inout RecordingResult
     ) async -> [MatchedReport] {
         var reports: [MatchedReport] = []
         var envelopes: [MessageID: SentHistory.Envelope?] = [:]
@@ -168,7 +168,7 @@ extension FeedbackDesk {
     }
 
     /// Returns further deferrals and the reports that are new, and reserves the latter against concurrent duplicates.
-    private func reserve(_ reports: [MatchedReport], _ taken: inout Taken) async -> [MatchedReport] {
+    private func reserve(_ reports: [MatchedReport], _ taken: inout RecordingResult) async -> [MatchedReport] {
         let earlier = reports.filter { !isFromThisProcess($0.sent) }
         if !earlier.isEmpty {
             let isImported = mail.hasImportedFeedback.load(ordering: .relaxed)

@@ -40,7 +40,7 @@ enum PeerFeedback {
     struct Answer: Codable {
         /// The response to `match`, with one entry per event.
         var matches: [Match]?
-        var taken: Taken?
+        var taken: RecordingResult?
         var verdicts: [KeptVerdict]?
     }
 

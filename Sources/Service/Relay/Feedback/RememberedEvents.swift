@@ -5,7 +5,7 @@ internal import Routing
 internal import SMTP
 
 /// A provider does not say which event it remembers, but the history may have it.
-extension FeedbackDesk {
+extension FeedbackRecorder {
     /// Keeps a remembered event from doing more than the original did.
     func compareWithOriginals(_ reports: inout [MatchedReport]) async {
         let remembered = reports.indices.filter {

@@ -7,7 +7,7 @@ extension NodeHost {
     package var reportDomain: String? { feedback?.settings.withLock { $0.domain } }
 
     package func receive(report content: [UInt8], _ envelope: Envelope) async -> Reply {
-        guard let address = envelope.recipients.first, let desk = feedback else { return .onlyReports }
+        guard let address = envelope.recipients.first, let recorder = feedback else { return .onlyReports }
         guard let tag = TagKeys.tag(in: address, on: self) else { return .noSuchReportAddress }
         // Parsed off the loop, because the client controls how long that takes.
         let report = await reader.run {
@@ -18,7 +18,7 @@ extension NodeHost {
             log.log(
                 "feedback-ignored", .info,
                 [.init("id", "\(tag.message)"), .init("upstream", tag.upstream), .init("type", report.feedbackType)])
-        } else if let reason = await desk.record(report, about: tag).tryAgain {
+        } else if let reason = await recorder.record(report, about: tag).tryAgain {
             return Reply(451, 4, 3, 0, "The report cannot be recorded now: \(reason)")
         }
         return Reply(250, 2, 0, 0, "Ok: report recorded")
@@ -29,9 +29,9 @@ extension NodeHost {
     }
 }
 
-extension FeedbackDesk {
-    fileprivate func record(_ report: ReceivedReport, about tag: EnvelopeTags.Tag) async -> Taken {
-        func record(_ recipients: [ReceivedReport.Recipient]) async -> Taken {
+extension FeedbackRecorder {
+    fileprivate func record(_ report: ReceivedReport, about tag: EnvelopeTags.Tag) async -> RecordingResult {
+        func record(_ recipients: [ReceivedReport.Recipient]) async -> RecordingResult {
             await self.record(
                 recipients.compactMap { report.event(for: $0, tag) }, upstream: tag.upstream, source: "report",
                 header: report.originalHeader, quote: report.plain?.quote)

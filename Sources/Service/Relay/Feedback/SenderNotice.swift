@@ -53,7 +53,7 @@ struct SenderNotice: Sendable {
     }
 }
 
-extension FeedbackDesk {
+extension FeedbackRecorder {
     func start(with host: NodeHost, _ pipeline: Pipeline) {
         let loop = host.loop
         start(

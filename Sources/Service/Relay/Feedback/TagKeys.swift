@@ -21,9 +21,9 @@ enum TagKeys {
     }
 
     /// Runs on the loop until the node stops.
-    static func keep(for desk: FeedbackDesk, on host: NodeHost) async {
+    static func keep(for recorder: FeedbackRecorder, on host: NodeHost) async {
         repeat {
-            guard let key = desk.tags?.signingKey else { continue }
+            guard let key = recorder.tags?.signingKey else { continue }
             let now = Clock.now()
             let records = host.borrow { $0.records(prefix: prefix, at: now) }
             let needed = now.wall + EnvelopeTags.lifetime

@@ -48,7 +48,7 @@ package final class NodeHost: @unchecked Sendable {
     /// Nil on a single node.
     var peers: Peers?
     /// Nil until the configuration enables feedback from upstreams.
-    private(set) var feedback: FeedbackDesk?
+    private(set) var feedback: FeedbackRecorder?
     var mail: HistoryFollower?
     var hourly: HourlyLimits?
     /// Nil until cluster version 2 is active.
@@ -113,11 +113,11 @@ package final class NodeHost: @unchecked Sendable {
         isRunning = false
     }
 
-    func begin(_ desk: FeedbackDesk, _ pipeline: Pipeline) {
+    func begin(_ recorder: FeedbackRecorder, _ pipeline: Pipeline) {
         guard feedback == nil else { return }
-        feedback = desk
-        desk.start(with: self, pipeline)
-        loop.spawnLocal { await TagKeys.keep(for: desk, on: self) }
+        feedback = recorder
+        recorder.start(with: self, pipeline)
+        loop.spawnLocal { await TagKeys.keep(for: recorder, on: self) }
     }
 
     func stop() {

@@ -63,14 +63,14 @@ extension NodeHost {
     }
 
     /// Every second, connects to peers known only from gossip.
-    func lookAround() {
+    func dialGossipedPeers() {
         guard let peers, !isStopped else { return }
         let now = Clock.now()
         for peer in borrow({ $0.live(at: now) }) {
             guard !peers.isConnected(to: peer), let address = borrow({ $0.address(of: peer) }) else { continue }
             peers.acquaint(peer, address: address)
         }
-        loop.timer(at: now.instant + .seconds(1)) { [weak self] in self?.lookAround() }
+        loop.timer(at: now.instant + .seconds(1)) { [weak self] in self?.dialGossipedPeers() }
     }
 
     private func keep(_ peer: ReplicaID, at address: String?, _ incarnation: UInt64?) {

@@ -111,7 +111,7 @@ package final class NodeRunner: Sendable {
             host: host,
             RelayHandle.Parts(
                 pipeline: pipeline, server: server, deliveries: deliveries,
-                feedback: FeedbackDesk(
+                feedback: FeedbackRecorder(
                     try feedbackSettings(configuration), directory: directory, mail: mail,
                     quarantine: quarantine, log: log),
                 tracer: tracer,
@@ -169,7 +169,7 @@ package final class NodeRunner: Sendable {
             host.credentials?.start()
             host.mail?.start(with: host, traces: handle.history)
             handle.deliveries.startTokenRenewal()
-            host.lookAround()
+            host.dialGossipedPeers()
             host.describe(gossip.merging(["address": host.peers?.advertised ?? "", "version": options.version]) { $1 })
             do throws(ListenError) {
                 for listener in configuration.smtp.listeners {

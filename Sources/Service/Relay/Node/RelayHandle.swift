@@ -27,7 +27,7 @@ package final class RelayHandle: @unchecked Sendable {
     let server: SMTPServer
     let deliveries: Deliveries
     package let events: EventRing
-    package let feedback: FeedbackDesk
+    package let feedback: FeedbackRecorder
     package let mail: HistoryFollower?
     private let disk: DiskThread
     /// Runs traces one at a time on a separate thread, because tracing an unknown message scans the whole history.
@@ -49,7 +49,7 @@ package final class RelayHandle: @unchecked Sendable {
         var pipeline: Pipeline
         var server: SMTPServer
         var deliveries: Deliveries
-        var feedback: FeedbackDesk
+        var feedback: FeedbackRecorder
         var tracer: WorkThread
         var history: History
         var configuration: Configuration

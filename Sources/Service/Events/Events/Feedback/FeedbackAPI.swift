@@ -21,15 +21,15 @@ package final class FeedbackAPI: HTTPService {
     static let maximumBody = 1 << 20
     static let path = "/feedback/"
 
-    private let desk: FeedbackDesk
+    private let recorder: FeedbackRecorder
     private let log: LogWriter
     private let fetch: WebFetch
     private let certificates: CertificateCache
     private let proofs: Mutex<[String: Proof]>
     private let refusals = Mutex(RefusedClients())
 
-    init(_ desk: FeedbackDesk, log: LogWriter, proofs: [String: Proof], fetch: WebFetch) {
-        self.desk = desk
+    init(_ recorder: FeedbackRecorder, log: LogWriter, proofs: [String: Proof], fetch: WebFetch) {
+        self.recorder = recorder
         self.log = log
         self.fetch = fetch
         certificates = CertificateCache(fetch)
@@ -68,7 +68,7 @@ package final class FeedbackAPI: HTTPService {
         case .resend:
             return await record(ResendEvents.read(given, key: proof.secret, at: Clock.wall()), request, upstream)
         case .plain:
-            let reading = PlainEvents.read(given, secret: proof.secret, tags: desk.tags, at: Clock.wall())
+            let reading = PlainEvents.read(given, secret: proof.secret, tags: recorder.tags, at: Clock.wall())
             return await record(reading, request, upstream)
         }
     }
@@ -88,11 +88,11 @@ package final class FeedbackAPI: HTTPService {
         case .forged(let why): return refuse(request, upstream, 403, why.truncated(toBytes: 1000))
         case .malformed(let why): return refuse(request, upstream, 400, why.truncated(toBytes: 1000))
         case .events(let events, let others, let unknown):
-            desk.count("unknown", at: upstream, unknown.count)
+            recorder.count("unknown", at: upstream, unknown.count)
             for type in Set(unknown).sorted().prefix(10) {
                 log.log("feedback-unknown", .warning, [.init("upstream", upstream), .init("type", type)])
             }
-            let taken = await desk.record(events, upstream: upstream, source: "event")
+            let taken = await recorder.record(events, upstream: upstream, source: "event")
             if let reason = taken.tryAgain { return .error(503, "try again: \(reason)") }
             return .json(Answer(new: taken.new, known: taken.known, unmatched: taken.unmatched, ignored: others))
         }
@@ -104,8 +104,8 @@ package final class FeedbackAPI: HTTPService {
         guard refusals.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
             return .error(429, "too many rejected requests from \(request.client); wait a minute")
         }
-        if status != 404 { desk.proofs.refused(request.body, for: upstream, reason: why, at: Clock.instant()) }
-        desk.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
+        if status != 404 { recorder.proofs.refused(request.body, for: upstream, reason: why, at: Clock.instant()) }
+        recorder.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
         if refusals.withLock({ $0.refused(request.client, at: Clock.instant()) }) {
             log.log(
                 "feedback-refused", .warning,

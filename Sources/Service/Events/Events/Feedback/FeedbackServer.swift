@@ -6,7 +6,7 @@ package import NodeServices
 internal import Platform
 internal import Relay
 
-/// The listener for upstreams' events (`feedback.listen`). It also connects `FeedbackDesk` to the other nodes.
+/// The listener for upstreams' events (`feedback.listen`). It also connects `FeedbackRecorder` to the other nodes.
 package final class FeedbackServer: Sendable {
     private let api: FeedbackAPI
     package let server: ReloadableServer
@@ -25,7 +25,7 @@ package final class FeedbackServer: Sendable {
     ) throws(HTTPServerError) {
         let process = services.process
         process.feedback.connect(
-            to: FeedbackDesk.PeerLine(
+            to: FeedbackRecorder.PeerLine(
                 askAll: { await services.sendFeedbackToAll($0) }, ask: { await services.sendFeedback($0, $1) }))
         api = FeedbackAPI(
             process.feedback, log: process.log, proofs: try FeedbackServer.proofs(configuration),

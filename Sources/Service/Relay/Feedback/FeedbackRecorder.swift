@@ -13,7 +13,7 @@ internal import SMTP
 internal import Synchronization
 
 /// The result of recording a batch of feedback events.
-package struct Taken: Hashable, Sendable, Codable {
+package struct RecordingResult: Hashable, Sendable, Codable {
     /// The number of reported delivery results that were not known before and are now on disk.
     package var new = 0
     package var known = 0
@@ -24,7 +24,7 @@ package struct Taken: Hashable, Sendable, Codable {
 
     package init() {}
 
-    mutating func add(_ other: Taken) {
+    mutating func add(_ other: RecordingResult) {
         new += other.new
         known += other.known
         unmatched += other.unmatched
@@ -37,7 +37,7 @@ package struct Taken: Hashable, Sendable, Codable {
 /// Each event is matched against the sent messages of all nodes. The node that sent the message records the event, which
 /// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
 /// Events are acknowledged and passed to the `Node` only after they are in the event log, which feeds every node's history.
-package final class FeedbackDesk: Sendable {
+package final class FeedbackRecorder: Sendable {
     /// Callbacks that send requests to peers. Without a `PeerLine`, events are matched only against this node's messages.
     package struct PeerLine: Sendable {
         package var askAll: @Sendable ([UInt8]) async -> (answers: [(node: String, body: [UInt8])], silent: [String])
@@ -240,7 +240,7 @@ package final class FeedbackDesk: Sendable {
         let now = Clock.instant()
         state.withLock { state in
             if now >= state.nextPurge {
-                state.inFlight = state.inFlight.filter { now - $0.value.since < FeedbackDesk.longestTransaction }
+                state.inFlight = state.inFlight.filter { now - $0.value.since < FeedbackRecorder.longestTransaction }
                 state.nextPurge = now + .minutes(1)
             }
             for (index, address) in zip(transaction.recipients, transaction.request.recipients) {

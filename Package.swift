@@ -196,7 +196,7 @@ let service: [Target] = [
         dependencies: [
             "Primitives", "Crashes", "Platform", "EventLoop", "HTTP", "SQLiteDatabase", "SMTP", "MailAPI", "Cluster",
             "Node", "Store", "MailHistory", "Logging", "Submission", "SMTPServer", "SendingAPI", "Relay",
-            "Configuration",
+            "Configuration", "Coordination",
         ], path: "Sources/Service/NodeServices", swiftSettings: strict),
     .target(
         name: "QueueControl",

@@ -1,4 +1,5 @@
 package import Configuration
+package import Coordination
 package import Logging
 package import MailHistory
 package import Node

@@ -4,8 +4,8 @@ internal import Primitives
 struct AcceptReports: Sendable {
     /// Tracks the exchange of recent accepts after a peer has disconnected.
     private struct LostPeer: Sendable {
-        /// New mail waits until this time for the other nodes' reports. Nil if mail need not wait, for example because only other nodes
-        /// lost their connection to the peer.
+        /// New mail waits until this time for the other nodes' reports. Nil if mail need not wait, for example because only
+        /// other nodes lost their connection to the peer.
         var deadline: Instant?
         /// When this entry expires.
         var end: Instant

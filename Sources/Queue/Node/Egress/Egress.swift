@@ -3,7 +3,8 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// The upstreams that this node cannot use, the mail that they strand, and the peers that can use them (`protocol.md`, 'Egress failover').
+/// The upstreams that this node cannot use, the mail that they strand, and the peers that can use them
+/// (`protocol.md`, 'Egress failover').
 struct Egress: Sendable {
     /// What is known about one upstream, in addition to its health.
     private struct Path: Sendable {

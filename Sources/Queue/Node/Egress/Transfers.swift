@@ -25,7 +25,8 @@ struct Transfers: Sendable {
     private static let tenurePerJournal = Duration.milliseconds(100)
     /// The tenure of a journal that has delivered nothing since its takeover. Repeated takeovers double it, up to four times.
     private static let fruitlessTenure = Duration.seconds(8)
-    /// How long a nomination stays in the report after the release. Gossip keeps only the latest report, which a busy peer may miss.
+    /// How long a nomination stays in the report after the release. Gossip keeps only the latest report, which a busy peer
+    /// may miss.
     private static let nominationMemory = Duration.seconds(10)
 
     private var running: [JournalID: Transfer] = [:]

@@ -64,6 +64,6 @@ struct CommandTests {
 
     @Test("path segments are percent-encoded")
     func encoding() {
-        #expect(encoded("a b@é/+") == "a%20b%40%C3%A9%2F%2B")
+        #expect("a b@é/+".percentEncoded == "a%20b%40%C3%A9%2F%2B")
     }
 }

@@ -404,7 +404,7 @@ package final class HistoryWriter {
         else { throw .malformed("the row of \(copy.id)") }
         if !withSubject { row.subject = "" }
         erasures.redact(&row)
-        for note in copy.notes ?? [] where !row.isErased || note.kind == .tag {
+        for note in (copy.notes ?? []) + (copy.newerNotes ?? []) where !row.isErased || note.kind == .tag {
             let subject = note.kind == .tag ? MailNote.Subject(row.id, "") : row.noteSubject
             if let note = erasures.redacted(note, on: subject) { try file.add(note, on: subject) }
         }

@@ -35,6 +35,8 @@ package struct SegmentRows: Codable, Hashable, Sendable {
         /// Recipient, size, state, delay, code, tries, was deferred, is a report.
         var numbers: [Int64]
         var notes: [MailNote]?
+        /// The notes of kinds that 0.3.0 cannot decode. Its `baton backup` saves the page as it is.
+        var newerNotes: [MailNote]?
     }
 
     var rows: [Row] = []
@@ -241,13 +243,14 @@ extension SegmentTotals.Line {
 
 extension SegmentRows.Row {
     fileprivate init(_ row: MailRow, journal: String, complaint: String?) {
+        let (older, newer) = (row.notes.filter { $0.kind != .uncertain }, row.notes(.uncertain))
         self.init(
             journal: journal, complaint: complaint, id: row.id.description,
             texts: [row.local, row.domain, row.sender, row.user, row.messageID, row.subject, row.upstream, row.reply],
             numbers: [
                 Int64(row.recipient), Int64(clamping: row.size), Int64(row.state.rawValue), row.delay.milliseconds,
                 Int64(row.code), Int64(row.tries), row.wasDeferred ? 1 : 0, row.isReport ? 1 : 0,
-            ], notes: row.notes.isEmpty ? nil : row.notes)
+            ], notes: older.isEmpty ? nil : older, newerNotes: newer.isEmpty ? nil : newer)
     }
 
     /// The decoded row; nil if it is malformed.

@@ -96,7 +96,7 @@ def misleading_columns():
             equal(list(origins(service, name)), [BOB], name)
         equal(load(service, notes.replace("no emails", "by email"), "--dry-run")["added"], 2, "with harmless notes")
 
-        path = write_file(stage, "bookings.csv", orders.replace("completed", "confirmed"))
+        path = write_file(stage, "bookings.csv", orders.replace("completed,no", "confirmed,yes"))
         terminal = Running(stage, *IMPORTS[0], path, "--config", service.node.path)
         terminal.answer("despite their opt-in?", "n")
         terminal.finish(1)

@@ -69,7 +69,8 @@ struct UpgradeTests {
         let simulation = simulation()
         func expect(_ versions: [UInt32?], sourceLocation: SourceLocation = #_sourceLocation) {
             simulation.run(for: .seconds(8))
-            #expect(simulation.activeVersions == versions && simulation.violation == nil, sourceLocation: sourceLocation)
+            #expect(
+                simulation.activeVersions == versions && simulation.violation == nil, sourceLocation: sourceLocation)
         }
         for node in 0..<2 { simulation.install(Simulation.newer, on: node, mayFinalizeItself: true) }
         for build in [Simulation.previous, Simulation.newer] {

@@ -17,7 +17,8 @@ extension Simulation {
         machine.configuration.replica = machine.replica
         machine.configuration.incarnation = machine.incarnation
         machine.configuration.versions = VersionGate(
-            readable: machine.build, marked: machine.disk.version, isNewCluster: machine.disk.isNewCluster, mayFinalizeItself: machine.disk.mayFinalizeItself && machine.build == Simulation.newer)
+            readable: machine.build, marked: machine.disk.version, isNewCluster: machine.disk.isNewCluster,
+            mayFinalizeItself: machine.disk.mayFinalizeItself && machine.build == Simulation.newer)
         machine.spoken = machine.configuration.versions.spoken
         let now = machine.now(scheduler.now)
         say("\(machine.name) starts (process \(machine.process)), journals: \(machine.disk.journals.map(\.short))")

@@ -53,7 +53,9 @@ struct UpgradeAnswer: Codable, Equatable {
     private mutating func announceFinalizing(of nodes: [StatusAnswer.NodeAnswer]) {
         let ranges = nodes.compactMap { VersionGate.announced($0.protocols) }
         guard !ranges.contains(where: VersionGate.isTooOld),
-            ranges.contains(where: { $0.lowerBound < VersionGate.automatic && $0.upperBound == VersionGate.oldestPeer.version })
+            ranges.contains(where: {
+                $0.lowerBound < VersionGate.automatic && $0.upperBound == VersionGate.oldestPeer.version
+            })
         else { return }
         addFinding(
             "finalize", .warn,

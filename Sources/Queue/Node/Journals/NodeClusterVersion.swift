@@ -101,7 +101,9 @@ extension Node {
 
     /// Finalizes `VersionGate.automatic` once every member is up, and has announced that its disk allows it.
     private mutating func finalizeAutomatically(_ now: Now, _ effects: inout [NodeEffect]) {
-        guard shared.versions.wantsAutomaticVersion, storage.recovery.isOver, finalizedVersion(now) < VersionGate.automatic else { return }
+        guard shared.versions.wantsAutomaticVersion, storage.recovery.isOver,
+            finalizedVersion(now) < VersionGate.automatic
+        else { return }
         let (others, live) = (currentDisks(now).values, cluster.live(at: now.instant))
         guard others.count + 1 >= max(configuration.listedNodes, configuration.replicas),
             others.allSatisfy({ live.contains($0) && says(Node.automaticKey, of: $0) == [1] })

@@ -35,7 +35,9 @@ struct LastStart {
     /// Releases did not record their number. But only 0.3.0 stores its progress in a cluster, and touches `crashes` as it starts.
     private static func wasRelease030(_ incarnation: UInt64, in directory: String) throws(FileError) -> Bool {
         if let run = try DataDirectory.loadProgress(in: directory)?.runs.last { return run.incarnation == incarnation }
-        guard let touched = modified("crashes", in: directory), let started = modified(name, in: directory) else { return false }
+        guard let touched = modified("crashes", in: directory), let started = modified(name, in: directory) else {
+            return false
+        }
         return touched >= started
     }
 

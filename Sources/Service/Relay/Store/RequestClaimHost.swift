@@ -54,16 +54,16 @@ final class RequestClaimHost: PeerLiveness {
         for action in actions {
             switch action {
             case .requestVote(let message, let voter):
-                host.loop.spawnLocal { [self] in
+                host.loop.spawnLocal {
                     let response = await host.questions.ask(voter, message.encoded, timeout: timeout)
-                    perform(claims.count(response.map(ClaimVote.init), on: message))
+                    self.perform(self.claims.count(response.map(ClaimVote.init), on: message))
                 }
             case .sendRelease(let message, let voter):
                 host.loop.spawnLocal { _ = await host.questions.ask(voter, message.encoded, timeout: timeout) }
             case .retry(let request, let delay):
-                host.loop.spawnLocal { [self] in
-                    guard await host.pause(delay) else { return perform([.finish(request, nil)]) }
-                    perform(claims.acquire(request, self, at: Clock.instant()))
+                host.loop.spawnLocal {
+                    guard await host.pause(delay) else { return self.perform([.finish(request, nil)]) }
+                    self.perform(self.claims.acquire(request, self, at: Clock.instant()))
                 }
             case .finish(let request, let claim): waiters.removeValue(forKey: request.id)?.resume(returning: claim)
             }

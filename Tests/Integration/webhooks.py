@@ -110,7 +110,7 @@ def formats():
 
 @declare("basic")
 def echoed_headers():
-    """SES events carry the message's header fields up to 10 kB, Resend's only a few, and SendGrid's bounces a status"""
+    """SES events carry the header fields up to 10 kB, Resend's the custom ones, and SendGrid's bounces a status"""
     with Stage() as stage:
         upstream = Upstream(stage, lambda _, step, __: "550 No such user here" if step == "RCPT" else None)
         service, endpoint = Service(stage, upstream=upstream).start(), Endpoint(stage)
@@ -127,7 +127,8 @@ def echoed_headers():
         equal(sum(name.startswith("X-Filler") for name in fields), 19, "long fields")
         common = mail["commonHeaders"]
         equal([common["to"], common["subject"]], [[GONE], "Hello"], "SES's common fields")
-        equal([field["name"] for field in bodies["/resend"]["data"]["headers"]], ["From", "Subject"], "Resend's fields")
+        names = [field["name"] for field in bodies["/resend"]["data"]["headers"]]
+        equal(names, ["From", "X-Campaign", *(f"X-Filler-{n}" for n in range(19)), "Subject"], "Resend's fields")
         equal(bodies["/sendgrid"][0]["status"], "5.0.0", "SendGrid's status")
 
 

@@ -104,7 +104,9 @@ extension Node {
         guard shared.versions.wantsAutomaticVersion, storage.recovery.isOver,
             finalizedVersion(now) < VersionGate.automatic
         else { return }
-        let (others, live) = (currentDisks(now).values, cluster.live(at: now.instant))
+        let others = currentDisks(now).values
+        // To a node that has just started, gossip about a dead peer is news, which makes that peer seem alive.
+        let live = cluster.live(at: now.instant).filter { cluster.isConnected($0) }
         guard others.count + 1 >= max(configuration.listedNodes, configuration.replicas),
             others.allSatisfy({ live.contains($0) && says(Node.automaticKey, of: $0) == [1] })
         else { return }

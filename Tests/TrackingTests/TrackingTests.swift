@@ -78,13 +78,14 @@ struct TrackingTests {
         }
     }
 
-    @Test("character references are decoded once, and a link with an unknown one is left alone")
+    @Test("character references are decoded once, and an unknown one stays text, as in a browser")
     func references() {
         #expect(targets("<a href='http://a/?x=1&amp;amp;y=&#50;&copy=3'>") == ["http://a/?x=1&amp;y=2&copy=3"])
         #expect(
             targets("<a href='http://a/?b&utm_source=c&flag&ids[]=1'>") == ["http://a/?b&utm_source=c&flag&ids[]=1"])
         #expect(targets("<a href='http://a/&eacute;&yuml/'>") == ["http://a/%C3%A9%C3%BF/"])
-        #expect(targets("<a href='http://a/&hearts;'><a href='javascript:http://a'><a href='//a'>").isEmpty)
+        #expect(targets("<a href='http://a/&hearts;&heartz;'>") == ["http://a/%E2%99%A5&heartz;"])
+        #expect(targets("<a href='javascript:http://a'><a href='//a'>").isEmpty)
     }
 
     @Test("a target cannot add a header field to the redirect")

@@ -38,6 +38,9 @@ class Build(enum.Enum):
         if products == set(Product):
             # One build of everything keeps more cores busy than one of each product.
             run([*command, "--build-tests"], environment)
+        elif products == {Product.BATON, Product.SIMULATE}:
+            # Built after the program, the optimised simulator would leave all cores but one idle for minutes.
+            run(command, {"BATON_TESTS": ""})
         else:
             for name in sorted(product.value for product in products):
                 run([*command, "--product", name], environment)

@@ -73,6 +73,8 @@ extension Node {
         cluster.describe("state", Array(state.rawValue.utf8))
         cluster.describe("disk", Array((storage.disk.isLow ? "low" : "ok").utf8))
         cluster.describe("zone", Array(configuration.zone.utf8))
+        // No peer reads this key, but status has shown it under `says` since 0.1.0.
+        cluster.describe("envelope", Array("1".utf8))
         cluster.describe(Node.lastAcceptsKey, Array("1".utf8))
     }
 

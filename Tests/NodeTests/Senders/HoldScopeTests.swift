@@ -7,8 +7,8 @@ import Testing
 @Suite("a hold covers the offending mail, and only that", .timeLimited) struct HoldScopeTests {
     private let reset = SampleMail(subject: "Your password", tags: ["production"])
 
-    @Test(arguments: OrdinaryTraffic.Sender.allCases, 0..<scaled(1, full: 4))
-    func aYearOfOrdinaryMailIsNotHeld(sender: OrdinaryTraffic.Sender, seed: Int) throws {
+    @Test(arguments: 0..<scaled(1, full: 4), OrdinaryTraffic.Sender.allCases)
+    func aYearOfOrdinaryMailIsNotHeld(seed: Int, sender: OrdinaryTraffic.Sender) throws {
         var (watches, traffic) = (Watches(seed, nodes: seed % 2 == 0 ? 3 : 1), OrdinaryTraffic(sender, seed: seed))
         var delivered = 0
         for day in 0..<scaled(2, full: 365) {

@@ -30,10 +30,10 @@ package struct Node: ~Copyable, Sendable {
 
     var state = NodeStatus.State.starting
     var draining = Draining()
-    /// The time of the event that is being handled.
-    var present: Now
+    var turn: Turn
+    /// The time of the event that is being handled. Queries run between events, so they take the time as a parameter.
+    var now: Now { turn.now }
     var clock: ClockState
-    var nextTicket: UInt64 = 1
 
     // The node's components, in the order in which a message passes through them.
     package var inbound: Inbound
@@ -63,7 +63,7 @@ package struct Node: ~Copyable, Sendable {
         random = SeededRandom(seed: configuration.seed)
         identifiers = ULIDGenerator(seed: configuration.seed ^ 0x5bd1_e995)
         began = now.instant
-        present = now
+        turn = Turn(at: now, mutations: configuration.mutations)
         inbound = Inbound(repeats: WaitingRepeats(at: now.instant), keys: KeyLookups(me: configuration.replica))
         shared = SharedState(configuration, at: now.instant)
         cluster = ClusterNode(settings: ClusterSettings(configuration), at: now.instant)
@@ -78,107 +78,109 @@ package struct Node: ~Copyable, Sendable {
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
             lifetimes: Lifetimes(configuration))
         clock = ClockState(at: now)
-        divideLimits(among: [configuration.replica.node], now)
+        divideLimits(among: [configuration.replica.node])
     }
 
-    package mutating func handle(_ event: NodeEvent, at now: Now, into effects: inout [NodeEffect]) {
-        present = now
+    package mutating func handle(_ event: NodeEvent, at time: Now, into effects: inout [NodeEffect]) {
+        turn.advance(to: time)
+        turn.exchange(&effects)
+        defer { turn.exchange(&effects) }
         if let step = clock.observe(now) {
             waits.review.recordClockStep(queue)
-            effects.append(.note(.clockStepped(by: step)))
+            turn.log(.clockStepped(by: step))
             shared.records.noteClockStep()
-            applyRecords(now, &effects)
+            applyRecords()
         }
         switch event {
         case .cluster(.received(.recordsDigest(let digest), from: let peer, _)):
-            recordsDigestReceived(digest, from: peer, now, &effects)
+            recordsDigestReceived(digest, from: peer)
         case .cluster(.received(.recordsDelta(let delta), from: let peer, _)):
-            recordsDeltaReceived(delta, from: peer, now, &effects)
+            recordsDeltaReceived(delta, from: peer)
         case .cluster(.received(.maybeTaken(let fingerprints, let accepter), from: let peer, _)):
-            acceptsReported(fingerprints, by: accepter, from: peer, now, &effects)
+            acceptsReported(fingerprints, by: accepter, from: peer)
         case .cluster(.received(.taken(let journal, let messages), _, _)):
-            acceptsConfirmed(messages, in: journal, now, &effects)
-        case .cluster(.received(.findKey(let key), from: let peer, _)): findKey(key, for: peer, now, &effects)
-        case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer, now, &effects)
-        case .cluster(.versionActive(let version)): versionHeard(version, now, &effects)
+            acceptsConfirmed(messages, in: journal)
+        case .cluster(.received(.findKey(let key), from: let peer, _)): findKey(key, for: peer)
+        case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer)
+        case .cluster(.versionActive(let version)): versionHeard(version)
         case .cluster(.disconnected(let peer, let end)):
             inbound.accepts.doubt(peer)
-            run(.disconnected(peer, end), now, &effects)
-            lostConnection(to: peer, end, now, &effects)
-            reviewKeyDirectory(now, &effects)
+            run(.disconnected(peer, end))
+            lostConnection(to: peer, end)
+            reviewKeyDirectory()
         case .cluster(.greeted(let peer, let incarnation)):
             // The peer's previous process may have died without closing its connection.
             if cluster.isRestart(peer, incarnation) { inbound.accepts.doubt(peer) }
             inbound.reports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
             shared.routing.next = now.instant
-            run(.greeted(peer, incarnation: incarnation), now, &effects)
+            run(.greeted(peer, incarnation: incarnation))
         case .cluster(let event):
             if case .stored = event { storage.watch.hasProgressed = true }
-            run(event, now, &effects)
+            run(event)
             if case .received(.pulse, _, _) = event { checkReplicaSpace() }
             if case .received(.pulseReply, _, _) = event, !members.hasMajority || peers.alive.isEmpty {
-                watchPeers(now, &effects)
+                watchPeers()
             }
         case .scanned(let journal, let scan, let frames, let isLast):
-            scanned(journal, scan, frames, isLast: isLast, now, &effects)
+            scanned(journal, scan, frames, isLast: isLast)
         case .compacted(let journal, let end, let failure):
-            compacted(journal, upTo: end, failure: failure, now, &effects)
-        case .eventsCollected(let journal, let end): eventsCollected(in: journal, upTo: end, now, &effects)
-        case .compactJournals: compactPromptly(ownedOnly: false, now, &effects)
-        case .compactOwnedJournals: compactPromptly(ownedOnly: true, now, &effects)
-        case .recordsStored(let version): recordsStored(version, now, &effects)
-        case .diskMarked(let version): diskMarked(version, now, &effects)
+            compacted(journal, upTo: end, failure: failure)
+        case .eventsCollected(let journal, let end): eventsCollected(in: journal, upTo: end)
+        case .compactJournals: compactPromptly(ownedOnly: false)
+        case .compactOwnedJournals: compactPromptly(ownedOnly: true)
+        case .recordsStored(let version): recordsStored(version)
+        case .diskMarked(let version): diskMarked(version)
         case .diskFull:
             storage.watch.lastFull = now.instant
-            setDiskLow(true, &effects)
-        case .diskSpace(let free, let total): diskSpace(free: free, total: total, now, &effects)
+            setDiskLow(true)
+        case .diskSpace(let free, let total): diskSpace(free: free, total: total)
         case .unreadable(let journal, let message, let reason):
-            unreadable(journal, message, reason, now, &effects)
-        case .contentRead(let ticket, let bytes): contentRead(ticket, bytes, now, &effects)
-        case .submitted(let ticket, let submission): submitted(ticket, submission, now, &effects)
-        case .streamed(let stream, let bytes): streamed(stream, bytes, now, &effects)
-        case .streamAborted(let stream): streamAborted(stream, now, &effects)
-        case .submitterGone(let id): submitterGone(id, now, &effects)
-        case .producer(let ticket, let request): handle(request, ticket, now, &effects)
+            unreadable(journal, message, reason)
+        case .contentRead(let ticket, let bytes): contentRead(ticket, bytes)
+        case .submitted(let ticket, let submission): submitted(ticket, submission)
+        case .streamed(let stream, let bytes): streamed(stream, bytes)
+        case .streamAborted(let stream): streamAborted(stream)
+        case .submitterGone(let id): submitterGone(id)
+        case .producer(let ticket, let request): handle(request, ticket)
         case .connected(let connection, let capabilities, let remote, let tls, let facts):
-            connected(connection, capabilities, remote: remote, tls: tls, facts, now, &effects)
-        case .connectionFailed(let connection, let failure): connectionFailed(connection, failure, now, &effects)
-        case .hostsFound(let upstream, let domain, let result): hostsFound(upstream, domain, result, now, &effects)
-        case .domainFailed(let connection, let failure): domainFailed(connection, failure, now, &effects)
-        case .dotSent(let connection): dotSent(connection, now, &effects)
-        case .transactionEnded(let connection, let result): transactionEnded(connection, result, now, &effects)
-        case .connectionClosed(let connection): connectionClosed(connection, now, &effects)
-        case .connectionSilent(let connection): connectionSilent(connection, now, &effects)
-        case .transactionProgressed(let connection): outbound.update(connection) { $0.lastProgress = now.instant }
-        case .connectionExpired(let connection): retire(connection, now, &effects)
-        case .feedback(let event): feedbackReceived(event, now, &effects)
-        case .claim(let ticket, let claim): decide(claim, ticket, now, &effects)
-        case .eraseKept(let id): eraseKept(id, now, &effects)
-        case .suppressions(let event): handle(event, now, &effects)
-        case .command(let ticket, let command): self.command(ticket, command, now, &effects)
+            connected(connection, capabilities, remote: remote, tls: tls, facts)
+        case .connectionFailed(let connection, let failure): connectionFailed(connection, failure)
+        case .hostsFound(let upstream, let domain, let result): hostsFound(upstream, domain, result)
+        case .domainFailed(let connection, let failure): domainFailed(connection, failure)
+        case .dotSent(let connection): dotSent(connection)
+        case .transactionEnded(let connection, let result): transactionEnded(connection, result)
+        case .connectionClosed(let connection): connectionClosed(connection)
+        case .connectionSilent(let connection): connectionSilent(connection)
+        case .transactionProgressed(let connection): outbound.update(connection) { $0.lastProgress = turn.now.instant }
+        case .connectionExpired(let connection): retire(connection)
+        case .feedback(let event): feedbackReceived(event)
+        case .claim(let ticket, let claim): decide(claim, ticket)
+        case .eraseKept(let id): eraseKept(id)
+        case .suppressions(let event): handle(event)
+        case .command(let ticket, let command): self.command(ticket, command)
         case .record(let ticket, let key, let value, let expiry):
-            record(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "", now, &effects)
-        case .records(let ticket, let writes, let by): record(ticket, writes, by: by, now, &effects)
+            record(ticket, [RecordWrite(key: key, value: value, expiry: expiry)], by: "")
+        case .records(let ticket, let writes, let by): record(ticket, writes, by: by)
         case .forget(let ticket, let node, let acceptsLoss):
-            forget(ticket, node, acceptsLoss: acceptsLoss, now, &effects)
-        case .giveUp(let ticket, let disks): giveUp(ticket, disks, now, &effects)
-        case .finalize(let ticket, let version, let reason): finalize(ticket, version, reason: reason, now, &effects)
+            forget(ticket, node, acceptsLoss: acceptsLoss)
+        case .giveUp(let ticket, let disks): giveUp(ticket, disks)
+        case .finalize(let ticket, let version, let reason): finalize(ticket, version, reason: reason)
         case .describe(let key, let value): cluster.describe(key, value)
-        case .resetTrust(let upstream, let provider): resetTrust(of: upstream, at: provider, now, &effects)
-        case .reconfigured(let new): reconfigure(new, now, &effects)
-        case .drain: drain(now, &effects)
-        case .sessionsEnded: sessionsEnded(now, &effects)
-        case .drainTimedOut: drainTimedOut(now, &effects)
-        case .resume: resume(now, &effects)
+        case .resetTrust(let upstream, let provider): resetTrust(of: upstream, at: provider)
+        case .reconfigured(let new): reconfigure(new)
+        case .drain: drain()
+        case .sessionsEnded: sessionsEnded()
+        case .drainTimedOut: drainTimedOut()
+        case .resume: resume()
         case .timeAgreed(let isAgreed): clock.isAgreed = isAgreed
-        case .tick: tick(now, &effects)
+        case .tick: tick()
         }
-        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations(now, &effects) }
-        if inbound.repeats.beginReview(at: now.instant) { reviewRepeats(now, &effects) }
+        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations() }
+        if inbound.repeats.beginReview(at: now.instant) { reviewRepeats() }
         switch state {
-        case .draining, .drained, .stalled: handOver(now, &effects)
-        case .serving where journals.current == nil && journals.upcoming == nil: moveOn(now, &effects)
+        case .draining, .drained, .stalled: handOver()
+        case .serving where journals.current == nil && journals.upcoming == nil: moveOn()
         case .starting, .serving: break
         }
     }
@@ -195,74 +197,67 @@ package struct Node: ~Copyable, Sendable {
         consider(inbound.keys.nextDeadline)
         consider(inbound.reports.nextDeadline)
         guard storage.recovery.isOver else { return next }
-        consider(cluster.deadline(at: present.instant))
-        if draining.isPaused { consider(present.instant) }
+        consider(cluster.deadline(at: now.instant))
+        if draining.isPaused { consider(now.instant) }
         guard state == .serving else { return next }
         consider(queue.nextDue)
-        consider(waits.upstreams.nextDeadline(at: present.instant))
+        consider(waits.upstreams.nextDeadline(at: now.instant))
         consider(kept.nextReview)
         consider(stallDeadline)
-        if !waits.review.isDone || waits.stalled.left > 0 { consider(present.instant) }
-        consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : present.instant)
+        if !waits.review.isDone || waits.stalled.left > 0 { consider(now.instant) }
+        consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : now.instant)
         for index in outbound.lanes.indices {
             consider(nextProbe(index))
             if outbound.lanes[index].isDirect { consider(directDeadline(index)) }
             consider(outbound.lanes[index].retriesPausedUntil)
-            if outbound.lanes[index].isPaused { consider(present.instant) }
+            if outbound.lanes[index].isPaused { consider(now.instant) }
             if outbound.lanes[index].hasReady() { consider(router.monitor.health[index].holdOpeningUntil) }
             // A rate-limited job whose wait has already ended is waiting for a connection, so it needs no deadline.
-            if let at = outbound.lanes[index].nextPaced(), at > present.instant { consider(at) }
+            if let at = outbound.lanes[index].nextPaced(), at > now.instant { consider(at) }
             consider(outbound.nextIdleTimeout(index)?.at)
         }
         consider(sharingDeadline)
-        consider(router.limits.nextDeadline(at: present.instant))
+        consider(router.limits.nextDeadline(at: now.instant))
         return next
     }
 
-    mutating func tick(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func tick() {
         draining.released = 0
-        run(.tick, now, &effects)
+        run(.tick)
         checkReplicaSpace()
-        watchPeers(now, &effects)
-        watchDisks(now, &effects)
+        watchPeers()
+        watchDisks()
         storage.pastCommits.sample(cluster, at: now.instant)
-        exchangeRecords(now, &effects)
-        shareRouting(now, &effects)
-        reviewEgress(now, &effects)
-        expireAccepts(now, &effects)
-        doubtSilentPeers(now, &effects)
+        exchangeRecords()
+        shareRouting()
+        reviewEgress()
+        expireAccepts()
+        doubtSilentPeers()
         inbound.reports.tick(at: now.instant)
-        expireKeyLookups(now, &effects)
-        if cluster.sweptAt == now.instant { reviewKeyDirectory(now, &effects) }
-        reviewCompaction(now, &effects)
-        reviewDuplicates(now, &effects)
+        expireKeyLookups()
+        if cluster.sweptAt == now.instant { reviewKeyDirectory() }
+        reviewCompaction()
+        reviewDuplicates()
         guard state == .serving else { return }
-        moveOn(now, &effects)
-        if cluster.sweptAt == now.instant { heal(now, &effects) }
-        reviewJobs(now, &effects)
-        reviewStalls(now, &effects)
-        moveCongestedJobs(now, &effects)
+        moveOn()
+        if cluster.sweptAt == now.instant { heal() }
+        reviewJobs()
+        reviewStalls()
+        moveCongestedJobs()
         waits.review.reviewMessages(in: &queue, clock, now)
-        reviewKeptMail(now, &effects)
+        reviewKeptMail()
         waits.upstreams.tick(&queue, now)
-        attendStalled(now, &effects)
-        beginDueTries(now, &effects)
+        attendStalled()
+        beginDueTries()
         for lane in outbound.lanes.indices {
             outbound.lanes[lane].tick(at: now.instant)
-            probe(lane, now, &effects)
-            closeIdle(lane, now, &effects)
-            pump(lane, now, &effects)
+            probe(lane)
+            closeIdle(lane)
+            pump(lane)
         }
     }
 
-    /// Whether this safety check is disabled. Only tests and `ops/mutants` disable any.
-    func has(_ mutation: Mutation) -> Bool { cluster.settings.has(mutation) }
-
-    mutating func ticket() -> Ticket {
-        nextTicket += 1
-        // The highest bit distinguishes the node's own tickets from the host's, which count from 1.
-        return Ticket(nextTicket | 1 << 63)
-    }
+    func has(_ mutation: Mutation) -> Bool { turn.has(mutation) }
 }
 
 extension ClusterSettings {

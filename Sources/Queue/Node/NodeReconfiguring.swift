@@ -12,13 +12,13 @@ extension Node {
     /// Replaces the keys that sign delivery reports.
     package mutating func sign(with keys: DomainKeys) { configuration.domainKeys = keys }
 
-    mutating func reconfigure(_ new: NodeConfiguration, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reconfigure(_ new: NodeConfiguration) {
         let before = configuration
         configuration = new
         configuration.replica = before.replica
         configuration.incarnation = before.incarnation
         if new.lease != before.lease || new.isFastFailover != before.isFastFailover {
-            run(.failover(lease: new.lease, isFast: new.isFastFailover), now, &effects)
+            run(.failover(lease: new.lease, isFast: new.isFastFailover))
         }
         router.change(settings: new.routing)
         if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
@@ -30,12 +30,12 @@ extension Node {
             || new.bounces.upstreams != before.bounces.upstreams
             || new.recipients.isRestricted && new.recipients != before.recipients
         {
-            applyRoutingChange(now, &effects)
+            applyRoutingChange()
         }
     }
 
     /// Applies changed upstreams or routes. Running transactions finish, and all waiting mail is routed again.
-    private mutating func applyRoutingChange(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func applyRoutingChange() {
         router.reconfigure(
             upstreams: configuration.upstreams, routes: configuration.routes,
             bounceUpstreams: configuration.bounces.upstreams, at: now.instant)
@@ -46,13 +46,13 @@ extension Node {
         }
         for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
-            renewConnections(of: lane, now, &effects)
+            renewConnections(of: lane)
             router.monitor.settingsChanged(of: lane, at: now.instant)
             checks.reset(lane)
         }
         // Read the cluster records again, because some may concern new upstreams and limits.
         shared.routing.recordsRead = [:]
-        applyRecords(now, &effects)
+        applyRecords()
         for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
         waits.review.recordRouteChange(queue)
         waits.stalled.beginPass(returned: .max)
@@ -64,10 +64,10 @@ extension Node {
     }
 
     /// Retires the connections that were opened with the previous settings.
-    private mutating func renewConnections(of lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func renewConnections(of lane: Int) {
         var all: [SlabKey] = []
         outbound.connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
-        for key in all { retire(ConnectionID(key), now, &effects) }
-        outbound.takeBackAhead(lane, &effects)
+        for key in all { retire(ConnectionID(key)) }
+        outbound.takeBackAhead(lane, &turn)
     }
 }

@@ -54,49 +54,48 @@ extension Node {
         return stream
     }
 
-    mutating func streamed(_ stream: StreamID, _ bytes: [UInt8], _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func streamed(_ stream: StreamID, _ bytes: [UInt8]) {
         guard let journal = inbound.arrivals.streams[stream]?.journal else {
-            effects.append(.streamLost(stream))
+            turn.emit(.streamLost(stream))
             return
         }
-        let end = append(
-            .body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)), now, &effects)
+        let end = append(.body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)))
         if mayBounceSuppressed() { inbound.arrivals.keepHeader(in: bytes, of: stream) }
         if watchesSenders { sketch(bytes, of: stream) }
         inbound.arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
     }
 
-    mutating func streamAborted(_ stream: StreamID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func streamAborted(_ stream: StreamID) {
         guard let arriving = inbound.arrivals.end(stream) else { return }
-        abort(stream, in: arriving.journal, now, &effects)
-        endStream(in: arriving.journal, now, &effects)
+        abort(stream, in: arriving.journal)
+        endStream(in: arriving.journal)
     }
 
-    private mutating func abort(_ stream: StreamID, in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
-        append(.abort(stream), to: id, then: .nothing, now, &effects)
+    private mutating func abort(_ stream: StreamID, in id: JournalID) {
+        append(.abort(stream), to: id, then: .nothing)
         journals[id]?.usage.discardStream()
     }
 
-    mutating func endStream(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func endStream(in id: JournalID) {
         journals[id]?.openStreams -= 1
-        sealIfUnused(id, now, &effects)
+        sealIfUnused(id)
     }
 
-    mutating func submitted(_ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]) {
-        if let refusal = roomForRest() ?? suspensionReply(for: submission, now) ?? submission.recipientCountReply {
-            if case .streamed(let stream) = submission.content { streamAborted(stream, now, &effects) }
-            effects.append(.answer(ticket, .refused(refusal)))
+    mutating func submitted(_ ticket: Ticket, _ submission: Submission) {
+        if let refusal = roomForRest() ?? suspensionReply(for: submission) ?? submission.recipientCountReply {
+            if case .streamed(let stream) = submission.content { streamAborted(stream) }
+            turn.emit(.answer(ticket, .refused(refusal)))
             return
         }
-        if beginKeyLookup(ticket, submission, now, &effects) { return }
-        if !isRepeated(ticket, submission, now, &effects) { accept(ticket, submission, now, &effects) }
+        if beginKeyLookup(ticket, submission) { return }
+        if !isRepeated(ticket, submission) { accept(ticket, submission) }
     }
 
-    mutating func accept(_ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func accept(_ ticket: Ticket, _ submission: Submission) {
         // Check again, because the node may have lost its journal while the submission waited.
         if let refusal = roomForRest() {
-            if case .streamed(let stream) = submission.content { streamAborted(stream, now, &effects) }
-            effects.append(.answer(ticket, .refused(refusal)))
+            if case .streamed(let stream) = submission.content { streamAborted(stream) }
+            turn.emit(.answer(ticket, .refused(refusal)))
             return
         }
         var record = AcceptRecord(submission, at: now.wall)
@@ -109,53 +108,50 @@ extension Node {
                 guard let current = journals.current else {
                     preconditionFailure("admission was given without a journal")
                 }
-                key = try accept(&record, prefix: submission.prefix, content: content, in: current, now, &effects)
-                holdOrBounce(key, submission, content: content, now, &effects)
+                key = try accept(&record, prefix: submission.prefix, content: content, in: current)
+                holdOrBounce(key, submission, content: content)
             case .streamed(let stream):
                 guard let arriving = inbound.arrivals.end(stream) else {
-                    effects.append(
+                    turn.emit(
                         .answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
                     return
                 }
-                defer { endStream(in: arriving.journal, now, &effects) }
-                key = try acceptStream(&record, arriving, stream, prefix: submission.prefix, now, &effects)
-                holdOrBounce(key, submission, content: arriving.header, now, &effects)
+                defer { endStream(in: arriving.journal) }
+                key = try acceptStream(&record, arriving, stream, prefix: submission.prefix)
+                holdOrBounce(key, submission, content: arriving.header)
             }
         } catch {
-            return effects.append(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
+            return turn.emit(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
         }
         queue[key].ticket = ticket
         let journal = queue[key].journal
         if noteAccept(record, endingAt: journals.end(of: journal), in: journal) {
-            mark(record.id, in: journal, .twin, now, &effects)
+            mark(record.id, in: journal, .twin)
         }
-        if inbound.suspects.take(abandoned: record.id) { submitterGone(record.id, now, &effects) }
+        if inbound.suspects.take(abandoned: record.id) { submitterGone(record.id) }
         inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
-        if has(.acceptBeforeCommit) { effects.append(.answer(ticket, .queued(submission.id))) }
-        rollIfFull(now, &effects)
-        if let repetition { count(repetition, of: key, now, &effects) }
+        if has(.acceptBeforeCommit) { turn.emit(.answer(ticket, .queued(submission.id))) }
+        rollIfFull()
+        if let repetition { count(repetition, of: key) }
     }
 
     @inline(__always)
-    private mutating func holdOrBounce(
-        _ key: MessageKey, _ submission: Submission, content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func holdOrBounce(_ key: MessageKey, _ submission: Submission, content: [UInt8]) {
         if let hold = submission.hold {
-            holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, now, &effects)
+            holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason)
         } else if mayBounceSuppressed() {
-            bounceSuppressed(of: key, submission, content: content, now, &effects)
+            bounceSuppressed(of: key, submission, content: content)
         }
     }
 
     /// Appends a message of any size and indexes it. Content too large for the `accept` frame goes into `body` frames.
-    mutating func accept(
-        _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) throws(EncodingTooLong) -> MessageKey {
+    mutating func accept(_ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID)
+        throws(EncodingTooLong) -> MessageKey
+    {
         let frame = record.headerFields.isEmpty ? nil : journals.end(of: id)
         guard content.count <= Node.inlineLimit,
             let end = try? journals.append(record, prefix: prefix, content: content, to: id)
-        else { return try acceptInPieces(&record, prefix: prefix, content: content, in: id, now, &effects) }
+        else { return try acceptInPieces(&record, prefix: prefix, content: content, in: id) }
         let run = ContentPiece(ofLast: prefix.count + content.count, before: end)
         let key = insert(Message(record, in: id, runs: [run], frame: frame, at: now), record)
         journals.follow(id, by: .accepted(key, since: now.instant, Note.Accepted(record)))
@@ -164,29 +160,27 @@ extension Node {
     }
 
     private mutating func acceptInPieces(
-        _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID, _ now: Now,
-        _ effects: inout [NodeEffect]
+        _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID
     ) throws(EncodingTooLong) -> MessageKey {
         try checkLength(of: record)
         let stream = inbound.arrivals.begin(in: id)
         for start in stride(from: 0, to: content.count, by: Node.inlineLimit) {
-            streamed(stream, Array(content[start...].prefix(Node.inlineLimit)), now, &effects)
+            streamed(stream, Array(content[start...].prefix(Node.inlineLimit)))
         }
         guard let arriving = inbound.arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
-        return try acceptStream(&record, arriving, stream, prefix: prefix, now, &effects)
+        return try acceptStream(&record, arriving, stream, prefix: prefix)
     }
 
     /// Appends the `accept` frame of a streamed message. If that throws, the stream is aborted.
     private mutating func acceptStream(
-        _ record: inout AcceptRecord, _ arriving: Arrivals.Stream, _ stream: StreamID, prefix: [UInt8], _ now: Now,
-        _ effects: inout [NodeEffect]
+        _ record: inout AcceptRecord, _ arriving: Arrivals.Stream, _ stream: StreamID, prefix: [UInt8]
     ) throws(EncodingTooLong) -> MessageKey {
         let id = arriving.journal
         // The added header fields are written last but form the start of the content. They get a frame even if there are none.
         var pieces: [ContentPiece] = []
         for start in stride(from: 0, to: max(1, prefix.count), by: Node.inlineLimit) {
             let bytes = Array(prefix[start...].prefix(Node.inlineLimit))
-            let end = append(.body(stream, bytes), to: id, then: .nothing, now, &effects)
+            let end = append(.body(stream, bytes), to: id, then: .nothing)
             pieces.append(ContentPiece(ofLast: bytes.count, before: end))
         }
         pieces += arriving.pieces
@@ -194,11 +188,11 @@ extension Node {
         do {
             try checkLength(of: record)
         } catch {
-            abort(stream, in: id, now, &effects)
+            abort(stream, in: id)
             throw error
         }
         let key = insert(Message(record, in: id, runs: pieces, frame: journals.end(of: id), at: now), record)
-        append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)), now, &effects)
+        append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)))
         return key
     }
 
@@ -218,9 +212,7 @@ extension Node {
         return key
     }
 
-    mutating func acceptCommitted(
-        _ key: MessageKey, since: Instant, _ note: Note.Accepted, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func acceptCommitted(_ key: MessageKey, since: Instant, _ note: Note.Accepted) {
         guard queue.contains(key) else { return }
         let mark = Activity.begin("acceptance", of: queue[key].id)
         defer { mark.end() }
@@ -232,24 +224,22 @@ extension Node {
         countFlow(of: key, now) { $0.accepted += 1 }
         statistics.counters.acceptTime.record(now.instant - since)
         if let ticket = queue[key].ticket.take() {
-            effects.append(.answer(ticket, .queued(queue[key].id)))
+            turn.emit(.answer(ticket, .queued(queue[key].id)))
         }
         let offset = queue[key].offset
         journals.withAnswered(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
-        if let name = note.key { announce(name, of: key, &effects) }
+        if let name = note.key { announce(name, of: key) }
         while let first = inbound.arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted
         {
             _ = inbound.arrivals.uncommitted.popFirst()
         }
-        effects.append(.note(.accepted(note, took: now.instant - since)))
+        turn.log(.accepted(note, took: now.instant - since))
         // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
         if queue[key].isUncertain {
-            markOpenAttempts(of: key, now, &effects)
-            decideUncertain(
-                key, queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }, now,
-                &effects)
+            markOpenAttempts(of: key)
+            decideUncertain(key, queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 })
         }
-        if state == .serving { beginTry(key, now, &effects) } else { queue.schedule(key) }
+        if state == .serving { beginTry(key) } else { queue.schedule(key) }
     }
 
     /// Stored in `cancel` frames, where it tells replicas that the client got no 250.
@@ -257,15 +247,15 @@ extension Node {
 
     /// Rejects submissions that were not committed in time, and appends a `cancel` frame so that they are never
     /// delivered.
-    mutating func expireAccepts(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func expireAccepts() {
         while let first = inbound.arrivals.uncommitted.first, first.deadline <= now.instant {
             _ = inbound.arrivals.uncommitted.popFirst()
             guard queue.contains(first.key), !queue[first.key].isCommitted,
                 let ticket = queue[first.key].ticket.take()
             else { continue }
-            effects.append(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
+            turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
             inbound.accepts.forget(queue[first.key].id)
-            appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason, now, &effects)
+            appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason)
         }
     }
 }

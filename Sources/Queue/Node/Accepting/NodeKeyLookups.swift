@@ -11,15 +11,15 @@ extension Node {
     private static let keyLookupsKey = "key-lookups"
 
     /// Announces the key of a message whose accept has just been committed.
-    mutating func announce(_ key: Fingerprint, of message: MessageKey, _ effects: inout [NodeEffect]) {
+    mutating func announce(_ key: Fingerprint, of message: MessageKey) {
         let (taken, journal) = (
             TakenMessage(fingerprint: key, id: queue[message].id, age: .zero), queue[message].journal
         )
         inbound.accepts.noteCommitted(taken.id, by: key)
-        guard inbound.keys.isEnabled else { return send([taken], takenIn: journal, to: acceptReportPeers, &effects) }
-        send([taken], takenIn: journal, to: inbound.keys.subscribers, &effects)
+        guard inbound.keys.isEnabled else { return send([taken], takenIn: journal, to: acceptReportPeers) }
+        send([taken], takenIn: journal, to: inbound.keys.subscribers)
         // Include homes that have a copy of the journal: they may not know yet that the accept is committed.
-        for home in inbound.keys.otherHomes(of: key) { effects.append(.cluster(.send(home, .taken(journal, [taken])))) }
+        for home in inbound.keys.otherHomes(of: key) { turn.send(.taken(journal, [taken]), to: home) }
     }
 
     /// The nodes that must know an idempotency key of the sending API. Nil in a small cluster, where all nodes must.
@@ -30,42 +30,40 @@ extension Node {
     // MARK: Lookups
 
     /// Returns true if the submission has to wait for its key's home nodes.
-    mutating func beginKeyLookup(
-        _ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    mutating func beginKeyLookup(_ ticket: Ticket, _ submission: Submission) -> Bool {
         guard inbound.keys.isEnabled, let key = submission.fingerprint, key.kind == .key,
             inbound.accepts.first(key, at: now.instant) == nil,
             let homes = inbound.keys.begin(key, ticket, submission, at: now.instant)
         else { return false }
-        for home in homes { effects.append(.cluster(.send(home, .findKey(key)))) }
+        for home in homes { turn.send(.findKey(key), to: home) }
         return true
     }
 
-    func findKey(_ key: Fingerprint, for peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func findKey(_ key: Fingerprint, for peer: ReplicaID) {
         guard let entry = inbound.accepts.first(key, at: now.instant), isTaken(entry) else {
-            return effects.append(.cluster(.send(peer, .unknownKey(key))))
+            return turn.send(.unknownKey(key), to: peer)
         }
-        effects.append(.cluster(.send(peer, .taken(entry.journal, [TakenMessage(entry, at: now.instant)]))))
+        turn.send(.taken(entry.journal, [TakenMessage(entry, at: now.instant)]), to: peer)
     }
 
     /// Stops waiting for a home node that does not know the key, or can no longer answer.
-    mutating func keyNotFound(_ key: Fingerprint, at home: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        if inbound.keys.stopWaiting(for: home, about: key) { endKeyLookup(key, now, &effects) }
+    mutating func keyNotFound(_ key: Fingerprint, at home: ReplicaID) {
+        if inbound.keys.stopWaiting(for: home, about: key) { endKeyLookup(key) }
     }
 
-    mutating func endKeyLookup(_ key: Fingerprint, _ now: Now, _ effects: inout [NodeEffect]) {
-        for (ticket, submission) in inbound.keys.end(key) where !isRepeated(ticket, submission, now, &effects) {
-            accept(ticket, submission, now, &effects)
+    mutating func endKeyLookup(_ key: Fingerprint) {
+        for (ticket, submission) in inbound.keys.end(key) where !isRepeated(ticket, submission) {
+            accept(ticket, submission)
         }
     }
 
-    mutating func expireKeyLookups(_ now: Now, _ effects: inout [NodeEffect]) {
-        while let key = inbound.keys.firstExpired(at: now.instant) { endKeyLookup(key, now, &effects) }
+    mutating func expireKeyLookups() {
+        while let key = inbound.keys.firstExpired(at: now.instant) { endKeyLookup(key) }
     }
 
     // MARK: Membership
 
-    mutating func reviewKeyDirectory(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewKeyDirectory() {
         if !inbound.keys.isEnabled {
             guard cluster.otherNodes.count >= configuration.largestClusterWithoutKeyLookups else { return }
             inbound.keys.enable()
@@ -77,15 +75,15 @@ extension Node {
             reachable.filter { peers.alive.contains($0) && says(Node.keyLookupsKey, of: $0) != nil }
             + [configuration.replica]
         guard let old = inbound.keys.update(members: members, subscribers: subscribers) else { return }
-        copyKeysToNewHomes(since: old, now, &effects)
+        copyKeysToNewHomes(since: old)
         let lost = old.members.filter { !members.contains($0) }
         for key in inbound.keys.pendingKeys {
-            for home in lost { keyNotFound(key, at: home, now, &effects) }
+            for home in lost { keyNotFound(key, at: home) }
         }
     }
 
     /// Sends keys to their new home nodes after a membership change. Both old and new homes send the keys they have.
-    private func copyKeysToNewHomes(since old: KeyDirectory, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func copyKeysToNewHomes(since old: KeyDirectory) {
         var copies: [ReplicaID: [JournalID: [TakenMessage]]] = [:]
         let keys = inbound.accepts.counted(RecentAccepts.memory, at: now.instant) {
             $0.fingerprint.kind == .key
@@ -97,7 +95,7 @@ extension Node {
         }
         for (home, journals) in copies.sorted(by: { $0.key < $1.key }) {
             for (journal, messages) in journals.sorted(by: { $0.key < $1.key }) {
-                effects.append(.cluster(.send(home, .taken(journal, messages.suffix(Node.maximumReportedAccepts)))))
+                turn.send(.taken(journal, messages.suffix(Node.maximumReportedAccepts)), to: home)
             }
         }
     }

@@ -15,90 +15,81 @@ extension Node {
     static let maximumReportedAccepts = 20_000
 
     /// Handles a peer's disconnect, after which its unanswered clients will resubmit to other nodes.
-    mutating func lostConnection(
-        to peer: ReplicaID, _ end: ProcessWatch.End, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func lostConnection(to peer: ReplicaID, _ end: ProcessWatch.End) {
         inbound.reports.recordLoss(of: peer, isSudden: end == .endOfFile || end == .reset, at: now.instant)
-        reportAcceptsOfLost(peer, now, &effects)
+        reportAcceptsOfLost(peer)
     }
 
     /// Reports a lost peer's last accepts to each node once.
-    private mutating func reportAcceptsOfLost(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func reportAcceptsOfLost(_ peer: ReplicaID) {
         guard !cluster.isConnected(peer) else { return }
         let others = inbound.reports.takeRecipients(ofReportOn: peer, among: acceptReportPeers)
-        send(others, of: lastAccepts(of: peer, now), by: peer, &effects)
+        send(others, of: lastAccepts(of: peer), by: peer)
     }
 
     /// Reports the last accepts of a silent peer, whose clients a load balancer may have sent elsewhere.
-    mutating func reportAcceptsOfSilent(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        send(acceptReportPeers.filter { $0 != peer }, of: lastAccepts(of: peer, now), by: peer, &effects)
+    mutating func reportAcceptsOfSilent(_ peer: ReplicaID) {
+        send(acceptReportPeers.filter { $0 != peer }, of: lastAccepts(of: peer), by: peer)
     }
 
     /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
     /// journal's next owner may have their messages.
-    mutating func reportLastAccepts(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reportLastAccepts(in id: JournalID) {
         let last = inbound.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { $0.journal == id }
         guard !last.isEmpty else { return }
-        send(acceptReportPeers, of: last, by: configuration.replica, &effects)
+        send(acceptReportPeers, of: last, by: configuration.replica)
     }
 
     /// A client disconnected before it got its reply, so all nodes must expect it to resubmit the message.
-    mutating func submitterGone(_ id: MessageID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func submitterGone(_ id: MessageID) {
         let me = inbound.accepts.number(of: configuration.replica)
         let unheard = inbound.accepts.doubt(id, acceptedBy: me)
-        if let unheard { send(acceptReportPeers, of: [unheard], by: configuration.replica, &effects) }
+        if let unheard { send(acceptReportPeers, of: [unheard], by: configuration.replica) }
         // The resubmission may still reach a node that does not recognise it.
         if let journal = queue.key(of: id).map({ queue[$0].journal }) ?? unheard?.journal {
-            mark(id, in: journal, .noReply, now, &effects)
+            mark(id, in: journal, .noReply)
         } else {
             inbound.suspects.add(abandoned: id)
         }
     }
 
     /// After a takeover, confirms the journal's recent accepts to the other nodes.
-    mutating func confirmAccepts(in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func confirmAccepts(in id: JournalID) {
         let last = inbound.accepts.counted(RecentAccepts.memory, at: now.instant) { $0.journal == id }
         let messages = last.suffix(Node.maximumReportedAccepts).map { TakenMessage($0, at: now.instant) }
-        send(messages, takenIn: id, to: acceptReportPeers, &effects)
+        send(messages, takenIn: id, to: acceptReportPeers)
     }
 
     /// Sends confirmed accepts to the nodes without a copy of the journal. The others read them from their copies.
-    func send(
-        _ messages: [TakenMessage], takenIn id: JournalID, to others: [ReplicaID], _ effects: inout [NodeEffect]
-    ) {
+    mutating func send(_ messages: [TakenMessage], takenIn id: JournalID, to others: [ReplicaID]) {
         guard !messages.isEmpty, let replicas = cluster.journals[id]?.replicas else { return }
         for other in others where !replicas.contains(other) {
-            effects.append(.cluster(.send(other, .taken(id, messages))))
+            turn.send(.taken(id, messages), to: other)
         }
     }
 
     // MARK: Receiving reports
 
-    mutating func acceptsReported(
-        _ fingerprints: [Fingerprint], by accepter: ReplicaID, from peer: ReplicaID, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func acceptsReported(_ fingerprints: [Fingerprint], by accepter: ReplicaID, from peer: ReplicaID) {
         // Keep the fingerprints for two leases: by then another node has taken over the accepter's journals.
         inbound.accepts.hear(of: fingerprints, at: now.instant, until: now.instant + configuration.lease * 2)
         inbound.reports.recordReport(on: accepter, from: peer, at: now.instant)
-        reportAcceptsOfLost(accepter, now, &effects)
+        reportAcceptsOfLost(accepter)
     }
 
-    mutating func acceptsConfirmed(
-        _ messages: [TakenMessage], in journal: JournalID, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func acceptsConfirmed(_ messages: [TakenMessage], in journal: JournalID) {
         for message in messages {
             inbound.accepts.count(
                 RecentAccepts.Entry(
                     fingerprint: message.fingerprint, id: message.id, journal: journal, end: 0,
                     at: now.instant + (.zero - message.age), isKnownCommitted: true))
-            endKeyLookup(message.fingerprint, now, &effects)
+            endKeyLookup(message.fingerprint)
         }
     }
 
     // MARK: Helpers
 
-    private mutating func lastAccepts(of peer: ReplicaID, _ now: Now) -> [RecentAccepts.Entry] {
+    private mutating func lastAccepts(of peer: ReplicaID) -> [RecentAccepts.Entry] {
         let accepter = inbound.accepts.number(of: peer)
         return inbound.accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { [journals] entry in
             journals[entry.journal]?.accepter == accepter
@@ -112,22 +103,20 @@ extension Node {
         }
     }
 
-    private func send(
-        _ others: [ReplicaID], of entries: [RecentAccepts.Entry], by accepter: ReplicaID, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func send(_ others: [ReplicaID], of entries: [RecentAccepts.Entry], by accepter: ReplicaID) {
         let fingerprints = entries.suffix(Node.maximumReportedAccepts).map(\.fingerprint)
-        for other in others { effects.append(.cluster(.send(other, .maybeTaken(fingerprints, by: accepter)))) }
+        for other in others { turn.send(.maybeTaken(fingerprints, by: accepter), to: other) }
     }
 
     /// Whether another node may still have to report accepts of a lost node to this one.
     mutating func awaitsAcceptReports(at now: Now) -> Bool {
-        if !inbound.reports.unsettled.isEmpty, hasUnsettledJournals(now) { return true }
+        if !inbound.reports.unsettled.isEmpty, hasUnsettledJournals() { return true }
         return inbound.reports.hasLostPeers && inbound.reports.awaitsReport(from: acceptReportPeers, at: now.instant)
     }
 
     /// Whether a journal in `unsettled` still awaits a takeover. After a full cluster outage, the last accepts of a node that
     /// starts late are only on its own disk. A takeover either copies them here or discards them.
-    private mutating func hasUnsettledJournals(_ now: Now) -> Bool {
+    private mutating func hasUnsettledJournals() -> Bool {
         let isOverdue = now.instant - began > configuration.lease * 2
         for id in inbound.reports.unsettled {
             let awaitsTakeover = journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false

@@ -91,33 +91,33 @@ extension Node {
     /// Whether the journal's messages must not be delivered now.
     func isPaused(_ id: JournalID) -> Bool { transfers.isPaused(id) || journals.isPaused(id) }
 
-    mutating func handle(_ request: ProducerRequest, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]) {
-        if let refusal = refusal(of: request, now) { return effects.append(.recorded(ticket, refused: refusal)) }
+    mutating func handle(_ request: ProducerRequest, _ ticket: Ticket) {
+        if let refusal = refusal(of: request) { return turn.emit(.recorded(ticket, refused: refusal)) }
         switch request {
         case .open(let id, let cursor):
             guard let replicas = replicasOfNext(now) else {
-                return effects.append(.recorded(ticket, refused: "Too few cluster nodes are reachable"))
+                return turn.emit(.recorded(ticket, refused: "Too few cluster nodes are reachable"))
             }
             journals[id] = HeldJournal(id)
             journals[id]?.producer.first = (ticket, cursor)
-            run(.open(id, replicas), now, &effects)
+            run(.open(id, replicas))
         case .append(let id, var reached, let messages, let cursor):
             for message in messages {
                 do {
-                    try accept(message, in: id, now, &effects)
+                    try accept(message, in: id)
                 } catch {
                     // The earlier messages stay accepted, and their frames carry the cursor reached so far.
                     journals.setCursor(reached, of: id)
-                    return effects.append(
+                    return turn.emit(
                         .recorded(ticket, refused: "The envelope of a message is too large: \(error)"))
                 }
                 reached.value = message.cursor
             }
-            append(cursor, to: id, ticket, now, &effects)
+            append(cursor, to: id, ticket)
         }
     }
 
-    private mutating func refusal(of request: ProducerRequest, _ now: Now) -> String? {
+    private mutating func refusal(of request: ProducerRequest) -> String? {
         guard mayWrite(2) else { return "The cluster is not finalized" }
         switch request {
         case .open(_, let cursor), .append(_, _, _, let cursor):
@@ -138,39 +138,35 @@ extension Node {
 
     /// Appends a produced message. Unlike a client's, it is not cancelled if its commit is late: the producer's cursor has moved
     /// past it, so it would never be produced again.
-    private mutating func accept(
-        _ message: ProducedMessage, in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
-    ) throws(EncodingTooLong) {
+    private mutating func accept(_ message: ProducedMessage, in id: JournalID) throws(EncodingTooLong) {
         let submission = message.submission
         guard case .inline(let content) = submission.content else { preconditionFailure("a producer cannot stream") }
         var record = AcceptRecord(submission, at: now.wall)
         record.cursor = message.cursor
-        let key = try accept(&record, prefix: submission.prefix, content: content, in: id, now, &effects)
+        let key = try accept(&record, prefix: submission.prefix, content: content, in: id)
         journals[id]?.producer.window.append(key)
-        if mayBounceSuppressed() { bounceSuppressed(of: key, submission, content: content, now, &effects) }
+        if mayBounceSuppressed() { bounceSuppressed(of: key, submission, content: content) }
     }
 
-    private mutating func append(
-        _ cursor: CursorRecord, to id: JournalID, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func append(_ cursor: CursorRecord, to id: JournalID, _ ticket: Ticket) {
         let wasPaused = journals.isPaused(id)
         journals.setCursor(cursor, of: id)
         journals[id]?.producer.uncommitted += 1
-        append(.cursor(cursor), to: id, then: .cursor(ticket), now, &effects)
+        append(.cursor(cursor), to: id, then: .cursor(ticket))
         guard wasPaused, !cursor.isPaused else { return }
         for key in unfinished(in: id) { queue.schedule(key) }
     }
 
     /// Called when the journal's `open` frame is committed.
-    mutating func appendFirstCursor(to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func appendFirstCursor(to id: JournalID) {
         guard let first = journals[id]?.producer.first.take() else { return }
-        append(first.cursor, to: id, first.ticket, now, &effects)
+        append(first.cursor, to: id, first.ticket)
     }
 
     /// Appends the current cursor again, because compaction drops every cursor except the one directly before its checkpoint.
-    mutating func repeatCursor(of id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func repeatCursor(of id: JournalID) {
         guard let cursor = journals[id]?.producer.cursor, !has(.cursorForgotten) else { return }
         // Repeat even an empty cursor, because a retained message may still carry an earlier one.
-        if journals[id]?.producer.isUsed == true { append(.cursor(cursor), to: id, then: .nothing, now, &effects) }
+        if journals[id]?.producer.isUsed == true { append(.cursor(cursor), to: id, then: .nothing) }
     }
 }

@@ -18,9 +18,9 @@ extension Node {
         guard let fingerprint = record.fingerprint, let accepter = journals.noteAccept(endingAt: end, in: id) else {
             return false
         }
-        let age = min(max(.zero, present.wall - record.time), RecentAccepts.memory)
+        let age = min(max(.zero, now.wall - record.time), RecentAccepts.memory)
         let entry = RecentAccepts.Entry(
-            fingerprint: fingerprint, id: record.id, journal: id, end: end, at: present.instant + (.zero - age))
+            fingerprint: fingerprint, id: record.id, journal: id, end: end, at: now.instant + (.zero - age))
         inbound.accepts.note(entry, by: accepter, isDoubted: isDoubted)
         guard age < RecentAccepts.memory, mayWrite(4), !has(.twinUnlisted) else { return false }
         return inbound.accepts.twins.add(entry, messageID: record.messageIDField)
@@ -35,12 +35,12 @@ extension Node {
 
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.
-    mutating func doubtSilentPeers(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func doubtSilentPeers() {
         for peer in inbound.accepts.trusted where peer != configuration.replica {
             let silence = cluster.gossip.silence(of: peer, at: now.instant)
             guard silence.map({ $0 > configuration.lease / 8 * Node.silentParts }) ?? true else { continue }
             inbound.accepts.doubt(peer)
-            reportAcceptsOfSilent(peer, now, &effects)
+            reportAcceptsOfSilent(peer)
         }
     }
 
@@ -48,13 +48,11 @@ extension Node {
 
     /// Returns true if the submission may repeat an accepted message. The submission is then answered with the original's id, or
     /// waits until it is known whether the original was committed.
-    mutating func isRepeated(
-        _ ticket: Ticket, _ submission: Submission, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    mutating func isRepeated(_ ticket: Ticket, _ submission: Submission) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
         if let first = inbound.accepts.first(fingerprint, at: now.instant) {
             if isTaken(first) {
-                answerRepeated(ticket, submission, first.id, now, &effects)
+                answerRepeated(ticket, submission, first.id)
                 return true
             }
         } else if !inbound.accepts.isHeardOf(fingerprint, at: now.instant), !awaitsAcceptReports(at: now) {
@@ -70,28 +68,26 @@ extension Node {
         return max(cluster.journals[first.journal]?.settled ?? 0, held.applied) >= first.end
     }
 
-    private mutating func answerRepeated(
-        _ ticket: Ticket, _ submission: Submission, _ first: MessageID, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
-        if case .streamed(let stream) = submission.content { streamAborted(stream, now, &effects) }
+    private mutating func answerRepeated(_ ticket: Ticket, _ submission: Submission, _ first: MessageID) {
+        if case .streamed(let stream) = submission.content { streamAborted(stream) }
         statistics.counters.repeated += 1
-        effects.append(.answer(ticket, .queued(first)))
-        effects.append(.note(.repeated(first, client: submission.clientAddress)))
+        turn.emit(.answer(ticket, .queued(first)))
+        turn.log(.repeated(first, client: submission.clientAddress))
     }
 
     /// Answers or accepts the waiting submissions that can be decided now.
-    mutating func reviewRepeats(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewRepeats() {
         if awaitsAcceptReports(at: now) { return }
         for repeated in inbound.repeats.takeAll() {
             let first = inbound.accepts.first(repeated.fingerprint, at: now.instant)
             if let first, isTaken(first) {
-                answerRepeated(repeated.ticket, repeated.submission, first.id, now, &effects)
+                answerRepeated(repeated.ticket, repeated.submission, first.id)
             } else if repeated.deadline > now.instant,
                 first != nil || inbound.accepts.isHeardOf(repeated.fingerprint, at: now.instant)
             {
                 inbound.repeats.putBack(repeated)
             } else {
-                accept(repeated.ticket, repeated.submission, now, &effects)
+                accept(repeated.ticket, repeated.submission)
             }
         }
     }

@@ -10,8 +10,7 @@ extension Node {
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
         _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID,
-        _ source: LaneConnection.Source,
-        _ now: Now, _ effects: inout [NodeEffect]
+        _ source: LaneConnection.Source
     ) -> [UInt32] {
         let (job, lane) = (handed.job, source.lane)
         let rejected = zip(handed.recipients, results).filter { recipient, result in
@@ -20,7 +19,7 @@ extension Node {
                 == .concurrency
         }
         guard !rejected.isEmpty else { return [] }
-        retire(id, lane, now, &effects)
+        retire(id, lane)
         let closing = outbound.connections.contains(id.key) ? 1 : 0
         let mayRetry: Bool
         if source.isDirect {
@@ -28,7 +27,7 @@ extension Node {
         } else {
             let others = outbound.lanes[lane].pool.open - closing
             router.monitor.record(.concurrencyLimit(others: others), of: lane, at: now.instant)
-            mayRetry = others > 0 || pauseRetries(for: job, lane, now)
+            mayRetry = others > 0 || pauseRetries(for: job, lane)
         }
         guard mayRetry, queue.jobs[job].concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
         queue.jobs[job].concurrencyRetries += 1
@@ -39,15 +38,15 @@ extension Node {
     }
 
     /// Closes the connection, after the transaction that is already pipelined on it.
-    private mutating func retire(_ id: ConnectionID, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func retire(_ id: ConnectionID, _ lane: Int) {
         outbound.update(id) { $0.messageLimit = 0 }
-        if outbound.lanes[lane].pool.idle.contains(id) { close(id, now, &effects) }
+        if outbound.lanes[lane].pool.idle.contains(id) { close(id) }
     }
 
     /// Pauses the lane's retries. Returns false, without pausing, if another upstream is usable or earlier pauses have not helped.
-    private mutating func pauseRetries(for key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+    private mutating func pauseRetries(for key: JobKey, _ lane: Int) -> Bool {
         let job = queue.jobs[key]
-        guard !hasOtherUpstream(for: key, than: lane, now),
+        guard !hasOtherUpstream(for: key, than: lane),
             outbound.lanes[lane].pauseRetries(random: &random, at: now.instant)
         else { return false }
         // Queue this sender's new mail with the retries, so that it does not delay other senders.

@@ -16,31 +16,31 @@ extension Node {
     private static let transactionsPerJob = 32
 
     /// Assigns ready jobs to connections: first to idle ones, then by opening new ones, then by pipelining.
-    mutating func pump(_ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func pump(_ lane: Int) {
         guard state == .serving else { return }
         // Check even if the lane is paused: it clears an expired hold, which would otherwise remain the node's next
         // deadline.
         let health = router.monitor.checkConnections(to: lane, at: now.instant)
         guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
-        if !outbound.lanes[lane].isDirect { releasePaced(lane, now) }
+        if !outbound.lanes[lane].isDirect { releasePaced(lane) }
         let share = router.limits.connections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
         while outbound.lanes[lane].pool.open > share, let spare = outbound.lanes[lane].pool.idle.first {
             if outbound.connection(spare)?.used == 0 {
                 outbound.lanes[lane].pool.removeIdle(spare)
-                assignJob(to: spare, now, &effects)
+                assignJob(to: spare)
             }
-            if let connection = outbound.connection(spare), connection.current == nil { close(spare, now, &effects) }
+            if let connection = outbound.connection(spare), connection.current == nil { close(spare) }
         }
         if outbound.lanes[lane].isDirect {
             let mayOpen = health.mayOpen || outbound.lanes[lane].pool.open == 0
-            return pumpDirect(lane, allowed: mayOpen ? share : 0, now, &effects)
+            return pumpDirect(lane, allowed: mayOpen ? share : 0)
         }
         while outbound.lanes[lane].reusableCount > 0 || outbound.hasUnusedIdle(lane), !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pool.takeIdle()
         {
-            assignJob(to: connection, now, &effects)
+            assignJob(to: connection)
         }
         let allowed = min(health.connections, share)
         if share > 0, health.mayOpen || outbound.lanes[lane].pool.open == 0 {
@@ -49,14 +49,14 @@ extension Node {
                 outbound.lanes[lane].freshCount > outbound.lanes[lane].pool.connecting,
                 let used = outbound.lanes[lane].pool.idle.first
             {
-                close(used, now, &effects)
+                close(used)
             }
             while outbound.lanes[lane].pool.open < allowed,
                 outbound.lanes[lane].pool.connecting < outbound.lanes[lane].reusableCount
                     + outbound.lanes[lane].freshCount
             {
                 let job = outbound.lanes[lane].takeLastGreylisted()
-                open(lane, job: job, now, &effects)
+                open(lane, job: job)
             }
         }
         // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
@@ -64,21 +64,19 @@ extension Node {
         while outbound.lanes[lane].reusableCount > 0, !outbound.lanes[lane].isPaused,
             let connection = outbound.lanes[lane].pool.takePipelinable()
         {
-            assignJob(to: connection, now, &effects)
+            assignJob(to: connection)
         }
     }
 
     /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address.
     @discardableResult
-    mutating func open(
-        _ lane: Int, to target: DirectTarget? = nil, job: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> ConnectionID {
+    mutating func open(_ lane: Int, to target: DirectTarget? = nil, job: JobKey? = nil) -> ConnectionID {
         let key = outbound.connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: now.instant))
         outbound.lanes[lane].pool.beginConnecting()
         reportConnections(lane)
         let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { queue.requiredSource(of: $0, lane) })
         if source != nil { outbound.connections[key].openedFor = job }
-        effects.append(
+        turn.emit(
             .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, target: target, source: source))
         return ConnectionID(key)
     }
@@ -86,7 +84,7 @@ extension Node {
     /// Starts the next ready job on a connection. If there is none, the connection becomes idle or pipelinable again.
     ///
     /// - Parameter reserved: A job that has left the queue to use this connection. It goes first.
-    mutating func assignJob(to id: ConnectionID, reserved: JobKey? = nil, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func assignJob(to id: ConnectionID, reserved: JobKey? = nil) {
         guard outbound.connections.contains(id.key) else { return }
         let lane = outbound.connections[id.key].lane
         let isFresh = outbound.connections[id.key].used == 0
@@ -100,12 +98,12 @@ extension Node {
             defer { mark.end() }
             if !router.monitor.refusedSenders.isEmpty, !outbound.lanes[lane].isDirect,
                 movedToRetries < Node.maximumMovedToRetries,
-                movesToRetries(key, lane, now)
+                movesToRetries(key, lane)
             {
                 movedToRetries += 1
                 continue
             }
-            if takeBackUnsendable(key, lane, now) {
+            if takeBackUnsendable(key, lane) {
                 outbound.lanes[lane].countTakenBack()
                 continue
             }
@@ -116,30 +114,30 @@ extension Node {
                 queue.jobs[key].lacking |= isLackFinal(for: key, at: lane) ? .max : Router.Mask.only(lane)
                 queue.jobs[key].lack = lack
                 leaveLane(key, lane)
-                place(key, now, &effects)
+                place(key)
                 continue
             }
-            guard isGranted(key, lane, now) else { continue }
+            guard isGranted(key, lane) else { continue }
             if queue.jobs[key].greylisting != nil, key != reserved, let source = queue.requiredSource(of: key, lane),
                 source != outbound.connections[id.key].source.localAddress
             {
-                if startOnIdleConnection(key, from: source, insteadOf: id, now, &effects) { continue }
-                return reconnect(id, for: key, now, &effects)
+                if startOnIdleConnection(key, from: source, insteadOf: id) { continue }
+                return reconnect(id, for: key)
             }
             outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
             queue.jobs[key].hasToken = false
-            return transact(key, on: id, now, &effects)
+            return transact(key, on: id)
         }
         outbound.putBack(id)
     }
 
     /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
-    mutating func takeBackUnsendable(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
-        if takeBackForRule(key, lane, now) { return true }
+    mutating func takeBackUnsendable(_ key: JobKey, _ lane: Int) -> Bool {
+        if takeBackForRule(key, lane) { return true }
         guard !waits.destinations.isEmpty || router.hasWindows else { return false }
         let provider = queue.jobs[key].provider
         let reserved = queue.jobs[key].hasToken ? outbound.lanes[lane].nextRecipients(of: key, queue) : nil
-        guard !waits.destinations.isEmpty && parkLimited(of: key, now) || router.hasWindows && takeBackLate(key, now)
+        guard !waits.destinations.isEmpty && parkLimited(of: key) || router.hasWindows && takeBackLate(key)
         else { return false }
         outbound.lanes[lane].count(-1, of: provider)
         if let reserved {
@@ -150,7 +148,7 @@ extension Node {
 
     /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
     /// wait behind a series of rejections. Returns true if it did.
-    private mutating func movesToRetries(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+    private mutating func movesToRetries(_ key: JobKey, _ lane: Int) -> Bool {
         guard !queue.jobs[key].isRetry, !queue.jobs[key].hasBegun,
             router.monitor.refusedSenders.contains(
                 queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
@@ -160,7 +158,7 @@ extension Node {
         return true
     }
 
-    private mutating func transact(_ key: JobKey, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func transact(_ key: JobKey, on id: ConnectionID) {
         let lane = outbound.connections[id.key].lane
         if queue.jobs[key].recipients.count > 1 { splitIfLong(key, for: id) }
         let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
@@ -190,13 +188,13 @@ extension Node {
         journals.withAnswered(in: journal) { $0.record(upTo: offset &+ 1) }
         journals.follow(journal, by: .attempt(id, transaction: transaction))
         let senderOfReports = outbound.lanes[lane].replacesNullSender ? senderOfReports : nil
-        effects.append(
+        turn.emit(
             .transact(
                 id,
                 queue[message].transaction(
                     transaction, attempt: attempt, to: recipients, content: queue.content(of: queue[message]),
                     senderOfReports: senderOfReports)))
-        if has(.dotWithoutAttempt) { effects.append(.attemptCommitted(id, transaction: transaction)) }
+        if has(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
     }
 
     /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
@@ -206,7 +204,7 @@ extension Node {
         router.limits.reduce(
             upstream: lane, provider: queue.jobs[key].provider,
             recipients: outbound.lanes[lane].nextRecipients(of: key, queue) - first.count,
-            at: present.instant)
+            at: now.instant)
         let chosen = Set(first)
         let rest = queue.jobs[key].recipients.filter { !chosen.contains($0) }
         queue.jobs[key].recipients = first
@@ -240,24 +238,22 @@ extension Node {
     }
 
     /// Bounces a job that no upstream of its route can carry without altering the message.
-    mutating func refuseForLack(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func refuseForLack(_ key: JobKey) {
         let reply = queue.jobs[key].lack ?? Reply(550, 5, 6, 3, "No next server can accept this message")
         let verdict: Verdict = configuration.softBounce ? .deferred(reply) : .failed(reply)
-        end(key, with: queue.jobs[key].recipients.map { ($0, verdict) }, now, &effects)
+        end(key, with: queue.jobs[key].recipients.map { ($0, verdict) })
     }
 
     // MARK: Ending
 
-    mutating func transactionEnded(
-        _ id: ConnectionID, _ result: TransactionResult, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func transactionEnded(_ id: ConnectionID, _ result: TransactionResult) {
         guard outbound.connections.contains(id.key) else { return }
         let source = outbound.connections[id.key].source
         let lane = source.lane
         if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.touch(site) }
         if outbound.connections[id.key].next?.id == result.id, let next = outbound.connections[id.key].next.take() {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
-            return settle(next, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
+            return settle(next, source, results: result.recipients, isStale: result.staleConnection)
         }
         guard outbound.connections[id.key].current?.id == result.id,
             let current = outbound.connections[id.key].current.take()
@@ -285,7 +281,7 @@ extension Node {
                     || router.monitor.health[lane].isRefusing && outbound.lanes[lane].pool.open > 1
                     || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: now.instant)
                 {
-                    close(id, now, &effects)
+                    close(id)
                 } else {
                     outbound.lanes[lane].pool.addIdle(id)
                 }
@@ -297,19 +293,19 @@ extension Node {
             .timing(
                 total: now.instant - current.began, response: response, isConnectionUsable: result.connectionUsable),
             of: lane, at: now.instant)
-        settle(current, source, results: result.recipients, isStale: result.staleConnection, now, &effects)
+        settle(current, source, results: result.recipients, isStale: result.staleConnection)
         if var next {
             // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
             if router.monitor.health[lane].isConcurrencyLimited { next.isAhead = true }
-            endStale(next, source, "the connection ended before this transaction started", now, &effects)
+            endStale(next, source, "the connection ended before this transaction started")
         }
-        pump(lane, now, &effects)
-        if wasPipelined, mayAssignAhead(to: id, now) { assignJob(to: id, now, &effects) }
+        pump(lane)
+        if wasPipelined, mayAssignAhead(to: id) { assignJob(to: id) }
     }
 
     /// Whether to assign a connection's next message when its current transaction begins, instead of at the final dot.
     /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
-    private mutating func mayAssignAhead(to id: ConnectionID, _ now: Now) -> Bool {
+    private mutating func mayAssignAhead(to id: ConnectionID) -> Bool {
         guard state == .serving, outbound.connections.contains(id.key), outbound.connections[id.key].mayPipeline,
             !outbound.connections[id.key].source.isDirect, let current = outbound.connections[id.key].current,
             !outbound.transactions[SlabKey(number: current.id)].isAttemptCommitted, queue.jobs.contains(current.job)

@@ -15,16 +15,13 @@ struct FailedRecipient {
 /// Tries another upstream within the same try, unless a failure clearly concerns the recipient (`ops/docs/failover.md`).
 extension Node {
     /// Fails the recipients over to another upstream, or else gives them their verdicts. Returns true if they fail over.
-    mutating func failOver(
-        _ failed: [FailedRecipient], of job: JobKey, _ settlement: inout Settlement, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) -> Bool {
+    mutating func failOver(_ failed: [FailedRecipient], of job: JobKey, _ settlement: inout Settlement) -> Bool {
         let failure = (failed.first { $0.failure.cause == .spam } ?? failed[0]).failure
         let (key, lane) = (settlement.message, failure.upstream)
         let isChecked = queue.jobs[job].tried != 0
         if failure.cause != .stall { queue.jobs[job].tried |= Router.Mask.only(lane) }
         // If an operator's command is pending, `.failOver` just ends the job without counting the try (`continueOrEndJob`).
-        let decision = queue[key].pendingCommand == nil ? decide(after: failure, job, now, &effects) : .failOver
+        let decision = queue[key].pendingCommand == nil ? decide(after: failure, job) : .failOver
         queue.jobs[job].failures = (queue.jobs[job].failures ?? []) + [failure]
         if failure.cause != .stall, !failed.allSatisfy(\.isPermanent) { queue.jobs[job].isRefusedPermanently = false }
         // At the next upstream the job queues behind those already waiting.
@@ -45,7 +42,7 @@ extension Node {
                 settlement.verdicts.append((one.recipient, .notSent(reply, "")))
                 settlement.continuing.append(one.recipient)
             } else if decision == .bounce, one.isPermanent {
-                let verdict = bounceOrHold(one, of: job, isChecked: isChecked, now, &effects)
+                let verdict = bounceOrHold(one, of: job, isChecked: isChecked)
                 settlement.verdicts.append((one.recipient, verdict))
             } else {
                 settlement.verdicts.append((one.recipient, .deferred(reply)))
@@ -54,28 +51,26 @@ extension Node {
         return decision == .failOver
     }
 
-    private mutating func decide(
-        after failure: Failure, _ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> FailoverPolicy.Decision {
+    private mutating func decide(after failure: Failure, _ job: JobKey) -> FailoverPolicy.Decision {
         if FailoverPolicy.confirmsSpam(failure, after: queue.jobs[job].failures ?? []) {
-            confirmSpam(failure, job, now, &effects)
+            confirmSpam(failure, job)
             return .bounce
         }
-        applyRetryBudget(to: job, isTemporary: !failure.reply.isPermanent, now)
+        applyRetryBudget(to: job, isTemporary: !failure.reply.isPermanent)
         let decision = FailoverPolicy.decide(
-            after: failure, remaining: remainingUpstreams(for: job, now),
+            after: failure, remaining: remainingUpstreams(for: job),
             wereAllPermanent: queue.jobs[job].isRefusedPermanently)
-        return decision == .secondOpinion ? secondOpinion(for: job, after: failure.upstream, now) : decision
+        return decision == .secondOpinion ? secondOpinion(for: job, after: failure.upstream) : decision
     }
 
-    func hasOtherUpstream(for key: JobKey, than lane: Int, _ now: Now) -> Bool {
+    func hasOtherUpstream(for key: JobKey, than lane: Int) -> Bool {
         let job = queue.jobs[key]
         return router.hasUsable(
             route: job.route, provider: job.provider, excluding: job.tried | job.lacking | .only(lane),
             isNullSender: queue[job.message].reversePath == nil, at: now.instant)
     }
 
-    private func remainingUpstreams(for job: JobKey, _ now: Now) -> FailoverPolicy.Remaining {
+    private func remainingUpstreams(for job: JobKey) -> FailoverPolicy.Remaining {
         let isNullSender = queue[queue.jobs[job].message].reversePath == nil
         let excluded = queue.jobs[job].tried | queue.jobs[job].lacking
         if router.hasUsable(
@@ -90,7 +85,7 @@ extension Node {
     }
 
     /// Skips the upstreams that should get no more failovers for now. The job then cannot bounce in this try.
-    private mutating func applyRetryBudget(to job: JobKey, isTemporary: Bool, _ now: Now) {
+    private mutating func applyRetryBudget(to job: JobKey, isTemporary: Bool) {
         let (key, route) = (queue.jobs[job].message, queue.jobs[job].route)
         let untried = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & ~queue.jobs[job].tried
         for lane in outbound.lanes.indices where untried.has(upstream: lane) {
@@ -106,9 +101,7 @@ extension Node {
 
     /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held
     /// instead of bounced, and the suppressions caused by the storm's first rejections are withdrawn.
-    mutating func bounceOrHold(
-        _ failed: FailedRecipient, of job: JobKey, isChecked: Bool, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Verdict {
+    mutating func bounceOrHold(_ failed: FailedRecipient, of job: JobKey, isChecked: Bool) -> Verdict {
         let reply = failed.failure.reply
         let storm = ((queue.jobs[job].failures ?? []) + [failed.failure]).first {
             router.monitor.results[$0.upstream].isBounceStorm(at: now.instant)
@@ -118,26 +111,23 @@ extension Node {
             guard failed.isUnknownUser else { return .failed(reply) }
             let address = queue[queue.jobs[job].message].recipients[Int(failed.recipient)].address
             if !isChecked { router.monitor.record(.uncheckedUnknownUser(address), of: lane, at: now.instant) }
-            return verdict(forUnknownUser: address, reply, of: job, at: lane, now, &effects)
+            return verdict(forUnknownUser: address, reply, of: job, at: lane)
         }
         if router.monitor.results[lane].lastHold.map({ now.instant - $0 > .hours(1) }) ?? true {
             let name = outbound.lanes[lane].upstream.name
-            effects.append(.note(.bounceStorm(name, results: router.monitor.results[lane].words)))
+            turn.log(.bounceStorm(name, results: router.monitor.results[lane].words))
         }
         let addresses = router.monitor.recordHold(by: lane, at: now.instant)
-        withdrawSuppressions(of: addresses, now, &effects)
+        withdrawSuppressions(of: addresses)
         return .withheld(reply)
     }
 
     /// Bounces and suppresses an unknown address, unless an outage of its provider explains the reply.
-    mutating func verdict(
-        forUnknownUser address: Address, _ reply: Reply, of job: JobKey, at lane: Int, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) -> Verdict {
+    mutating func verdict(forUnknownUser address: Address, _ reply: Reply, of job: JobKey, at lane: Int) -> Verdict {
         let isConfirmed = confirmUnknownUser(
             address, reply, queue.jobs[job].provider, upstream: outbound.lanes[lane].upstream.name,
-            user: queue[queue.jobs[job].message].userName, now, &effects)
-        if isConfirmed { countBounce(to: address, of: job, now, &effects) }
+            user: queue[queue.jobs[job].message].userName)
+        if isConfirmed { countBounce(to: address, of: job) }
         return isConfirmed ? .failed(reply) : .deferred(reply)
     }
 }

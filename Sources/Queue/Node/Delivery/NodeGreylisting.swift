@@ -35,26 +35,24 @@ extension Node {
     }
 
     /// Starts the job on an idle connection that has its source address. Returns false if there is none.
-    mutating func startOnIdleConnection(
-        _ key: JobKey, from source: Int, insteadOf id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    mutating func startOnIdleConnection(_ key: JobKey, from source: Int, insteadOf id: ConnectionID) -> Bool {
         let lane = outbound.connections[id.key].lane
         let match = outbound.lanes[lane].pool.idle.last {
             outbound.connections[$0.key].source.localAddress == source
         }
         guard let match, !queue.jobs[key].needsFreshConnection else { return false }
         outbound.lanes[lane].pool.removeIdle(match)
-        assignJob(to: match, reserved: key, now, &effects)
+        assignJob(to: match, reserved: key)
         return true
     }
 
     /// Replaces a connection with one from the job's source address, so that no connection limit is exceeded. If the connection
     /// is still busy, the job waits at the head of the queue.
-    mutating func reconnect(_ id: ConnectionID, for key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reconnect(_ id: ConnectionID, for key: JobKey) {
         let lane = outbound.connections[id.key].lane
         guard outbound.connections[id.key].current == nil else { return enterLane(key, lane, atHead: true) }
-        close(id, now, &effects)
-        let replacement = open(lane, job: key, now, &effects)
+        close(id)
+        let replacement = open(lane, job: key)
         queue.jobs[key].standing = outbound.lanes[lane].reserve(replacement, for: key)
     }
 }

@@ -13,27 +13,27 @@ extension Node {
 
     /// Ends the jobs of a lost journal. Transactions that have not sent the final dot are aborted. The results of the
     /// others are sent to the journal's replicas as late outcomes.
-    mutating func orphanTransactions(of id: JournalID, _ epoch: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func orphanTransactions(of id: JournalID, _ epoch: UInt64) {
         for (ticket, settlement) in outbound.settling where queue[settlement.message].journal == id {
             outbound.settling[ticket] = nil
-            sendLateOutcomes(settlement, now, &effects)
+            sendLateOutcomes(settlement)
         }
         for key in unfinished(in: id) {
             if let pending = queue[key].pendingCommand.take() {
-                effects.append(.commandAnswer(pending.ticket, .tryAgain))
+                turn.emit(.commandAnswer(pending.ticket, .tryAgain))
             }
-            if queue[key].jobs > 0 { endJobs(of: key, epoch, &effects) }
+            if queue[key].jobs > 0 { endJobs(of: key, epoch) }
         }
     }
 
-    private mutating func endJobs(of key: MessageKey, _ epoch: UInt64, _ effects: inout [NodeEffect]) {
+    private mutating func endJobs(of key: MessageKey, _ epoch: UInt64) {
         for recipient in queue[key].recipients.indices {
             guard case .busy(let job) = queue[key].recipients[recipient].state, queue.jobs.contains(job) else {
                 continue
             }
             if !withdraw(job), case .running(let id) = queue.jobs[job].place {
                 outbound.orphan(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
-                outbound.interrupt(job, on: id, &effects)
+                outbound.interrupt(job, on: id, &turn)
             }
             removeJob(job)
         }
@@ -41,27 +41,22 @@ extension Node {
     }
 
     /// Reports the final results of a transaction whose journal was lost.
-    mutating func orphanEnded(
-        _ orphan: Orphan, _ results: [SMTP.RecipientResult], _ source: LaneConnection.Source, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func orphanEnded(_ orphan: Orphan, _ results: [SMTP.RecipientResult], _ source: LaneConnection.Source) {
         let record = orphan.outcome(
             of: results, at: outbound.lanes[source.lane].upstream.name, source, router.classifier,
             softBounce: configuration.softBounce, now)
-        sendLateOutcomes(record, in: orphan.journal, orphan.epoch, now, &effects)
+        sendLateOutcomes(record, in: orphan.journal, orphan.epoch)
     }
 
-    private mutating func sendLateOutcomes(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func sendLateOutcomes(_ settlement: Settlement) {
         let record = settlement.lateOutcome(of: queue[settlement.message].id, now)
         sendLateOutcomes(
             record, in: queue[settlement.message].journal,
-            journals[queue[settlement.message].journal]?.epoch ?? 0, now, &effects)
+            journals[queue[settlement.message].journal]?.epoch ?? 0)
     }
 
     /// Sends an upstream's final results as late outcomes. Expiries and an operator's bounces are left for the new owner to redo.
-    mutating func sendLateOutcomes(
-        _ record: OutcomeRecord, in id: JournalID, _ epoch: UInt64, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func sendLateOutcomes(_ record: OutcomeRecord, in id: JournalID, _ epoch: UInt64) {
         guard record.attempt != 0 else { return }
         for result in record.results where result.status == .delivered || result.status == .failed {
             var single = record
@@ -69,32 +64,30 @@ extension Node {
             single.notice = nil
             guard let frame = try? Frame.encode(.outcome(single), epoch: epoch, journal: id, offset: 0) else {
                 // The recipient stays uncertain, as if the outcome had been lost on its way.
-                effects.append(.note(.lateOutcome(record.message, isUsed: false)))
+                turn.log(.lateOutcome(record.message, isUsed: false))
                 continue
             }
             let outcome = LateOutcome(
                 journal: id, epoch: epoch, message: record.message, recipient: result.recipient,
                 outcome: Array(frame[FrameHeader.size...]))
-            run(.tellLateOutcome(outcome), now, &effects)
+            run(.tellLateOutcome(outcome))
             // This node may have regained the journal, and it does not receive its own messages.
-            lateOutcomeReceived(outcome, now, &effects)
+            lateOutcomeReceived(outcome)
         }
     }
 
     // MARK: As the current owner
 
-    mutating func lateOutcomeReceived(_ outcome: LateOutcome, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func lateOutcomeReceived(_ outcome: LateOutcome) {
         guard isActive(outcome.journal), journals[outcome.journal]?.scan == nil,
             let key = queue.key(of: outcome.message), queue[key].journal == outcome.journal
         else { return }
         let recipient = Int(outcome.recipient)
-        useLateOutcomes(key, among: recipient..<recipient + 1, now, &effects)
+        useLateOutcomes(key, among: recipient..<recipient + 1)
     }
 
     /// Commits a message's late outcomes, provided that this node has not attempted the message since it became the owner.
-    mutating func useLateOutcomes(
-        _ key: MessageKey, among positions: Range<Int> = 0..<Int.max, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func useLateOutcomes(_ key: MessageKey, among positions: Range<Int> = 0..<Int.max) {
         guard cluster.lateOutcomes.count > 0, isActive(queue[key].journal),
             state == .serving, !queue[key].hasBegun || has(.lateOutcomeWrongEpoch),
             queue[key].pendingCommand == nil, !has(.lateOutcomeIgnored), !isQuarantined(key)
@@ -111,32 +104,32 @@ extension Node {
                 // Ignore the outcome if the recipient has since been queued again because that upstream failed to deliver.
                 !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
-            if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key, now) {
+            if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key) {
                 continue
             }
             waits.leaveParked([recipient], of: key, in: &queue, now)
             // Hold the recipient, so that no try begins while the header is read for a bounce.
             queue[key].recipients[recipient].state = .held
-            effects.append(.note(.lateOutcome(queue[key].id, isUsed: true)))
+            turn.log(.lateOutcome(queue[key].id, isUsed: true))
             var settlement = Settlement(
                 message: key, job: nil, attempt: record.attempt, upstream: record.upstream, remote: record.remote,
                 verdicts: [(UInt32(recipient), verdict)])
             settlement.isReportedOn = record.results.contains { $0.isReportedOn }
-            finish(&settlement, now, &effects)
+            finish(&settlement)
             guard queue.contains(key) else { return }
         }
     }
 
     /// Removes a queued job from its lane and makes its recipients due again. Returns false if the job is already
     /// running.
-    mutating func withdrawWhole(_ job: JobKey, of key: MessageKey, _ now: Now) -> Bool {
+    mutating func withdrawWhole(_ job: JobKey, of key: MessageKey) -> Bool {
         guard withdraw(job) else { return false }
-        returnRecipients(of: job, to: key, now)
+        returnRecipients(of: job, to: key)
         return true
     }
 
     /// Discards an unqueued job without counting its try, and makes its recipients due.
-    mutating func returnRecipients(of job: JobKey, to key: MessageKey, _ now: Now) {
+    mutating func returnRecipients(of job: JobKey, to key: MessageKey) {
         queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
         removeJob(job)
         queue[key].jobs -= 1

@@ -7,27 +7,25 @@ internal import SMTP
 /// Writes verdicts as outcome frames, and acts on them after the commit.
 extension Node {
     /// Ends a job without a transaction.
-    mutating func end(
-        _ key: JobKey, with verdicts: [(recipient: UInt32, verdict: Verdict)], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func end(_ key: JobKey, with verdicts: [(recipient: UInt32, verdict: Verdict)]) {
         var settlement = Settlement(message: queue.jobs[key].message, job: key, verdicts: verdicts)
         for (recipient, verdict) in verdicts {
             if case .stillWaiting = verdict { settlement.continuing.append(recipient) }
         }
-        finish(&settlement, now, &effects)
+        finish(&settlement)
     }
 
     // MARK: Writing outcomes
 
     /// Writes a settlement's outcome. If that includes a report to the sender, the part to quote is fetched first.
-    mutating func finish(_ settlement: inout Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func finish(_ settlement: inout Settlement) {
         var unanswered: [UInt32] = []
         for case (let recipient, .unanswered) in settlement.verdicts { unanswered.append(recipient) }
         if !unanswered.isEmpty {
             let key = settlement.message
-            mark(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult, now, &effects)
+            mark(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult)
         }
-        expireLate(&settlement, now)
+        expireLate(&settlement)
         settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
         settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         if settlement.isLate, !settlement.needsNotice {
@@ -37,7 +35,7 @@ extension Node {
             }
             if isInterrupted { queue[settlement.message].hasWarned = true }
         }
-        guard settlement.needsNotice else { return write(settlement, original: [], now, &effects) }
+        guard settlement.needsNotice else { return write(settlement, original: []) }
         let content = queue.content(of: queue[settlement.message])
         if settlement.verdicts.count <= Settlement.recipientsPerBatch, let frame = content.frame,
             let run = content.runs.first, run.offset >= content.frameOffset,
@@ -46,35 +44,32 @@ extension Node {
             let (start, limit) = (
                 Int(run.offset - content.frameOffset), settlement.quotedLimit(queue[settlement.message])
             )
-            return write(
-                settlement, original: Array(frame[start..<start + min(Int(run.count), limit)]), now, &effects)
+            return write(settlement, original: Array(frame[start..<start + min(Int(run.count), limit)]))
         }
-        readOriginal(for: settlement, &effects)
+        readOriginal(for: settlement)
     }
 
     /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
-    private mutating func readOriginal(for settlement: Settlement, _ effects: inout [NodeEffect]) {
+    private mutating func readOriginal(for settlement: Settlement) {
         if let job = settlement.job { queue.jobs[job].place = .settling }
-        let ticket = self.ticket()
+        let ticket = turn.makeTicket()
         outbound.settling[ticket] = settlement
         let limit = settlement.quotedLimit(queue[settlement.message])
-        effects.append(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
+        turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
 
-    mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?) {
         if let settlement = outbound.settling.removeValue(forKey: ticket) {
-            writeBatch(of: settlement, original: bytes ?? [], now, &effects)
+            writeBatch(of: settlement, original: bytes ?? [])
         } else if let key = storage.damage.reaccepting.removeValue(forKey: ticket) {
-            reaccept(key, bytes, now, &effects)
+            reaccept(key, bytes)
         }
     }
 
     /// Writes the next batch of verdicts. The remaining verdicts wait for another disk read, and so are written in a later turn.
-    private mutating func writeBatch(
-        of settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func writeBatch(of settlement: Settlement, original: [UInt8]) {
         guard settlement.verdicts.count > Settlement.recipientsPerBatch else {
-            return write(settlement, original: original, now, &effects)
+            return write(settlement, original: original)
         }
         let mark = Activity.begin("delivery", of: queue[settlement.message].id)
         defer { mark.end() }
@@ -83,11 +78,11 @@ extension Node {
         batch.asker = nil
         rest.verdicts = Array(settlement.verdicts[Settlement.recipientsPerBatch...])
         if batch.returnsWhole(queue[batch.message]) { rest.mayReturnWhole = false }
-        writeOutcomes(batch, original: original, now, &effects)
-        readOriginal(for: rest, &effects)
+        writeOutcomes(batch, original: original)
+        readOriginal(for: rest)
     }
 
-    private mutating func expireLate(_ settlement: inout Settlement, _ now: Now) {
+    private mutating func expireLate(_ settlement: inout Settlement) {
         guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
             waits.lifetimes.isOver(
                 queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
@@ -105,19 +100,15 @@ extension Node {
     }
 
     /// Writes the outcome, in several frames if there are many recipients, and then continues or ends the job.
-    mutating func write(
-        _ settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func write(_ settlement: Settlement, original: [UInt8]) {
         let mark = Activity.begin("delivery", of: queue[settlement.message].id)
         defer { mark.end() }
-        writeOutcomes(settlement, original: original, now, &effects)
-        continueOrEndJob(settlement, now, &effects)
+        writeOutcomes(settlement, original: original)
+        continueOrEndJob(settlement)
     }
 
     @inline(__always)
-    private mutating func writeOutcomes(
-        _ settlement: Settlement, original: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func writeOutcomes(_ settlement: Settlement, original: [UInt8]) {
         let key = settlement.message
         var rest = settlement.verdicts[...]
         var wait = Duration.zero
@@ -135,21 +126,20 @@ extension Node {
             rest = rest.dropFirst(chunk.count)
             writeOutcome(
                 settlement, chunk, wait: wait, original: original, isWhole: &isWhole,
-                asker: rest.isEmpty ? settlement.asker : nil, now,
-                &effects)
+                asker: rest.isEmpty ? settlement.asker : nil)
         }
     }
 
     private mutating func writeOutcome(
         _ settlement: Settlement, _ chunk: ArraySlice<(recipient: UInt32, verdict: Verdict)>, wait: Duration,
-        original: [UInt8], isWhole: inout Bool, asker: Asker?, _ now: Now, _ effects: inout [NodeEffect]
+        original: [UInt8], isWhole: inout Bool, asker: Asker?
     ) {
         let key = settlement.message
         var record = OutcomeRecord(
             message: queue[key].id, attempt: settlement.attempt, time: now.wall, upstream: settlement.upstream,
             remote: settlement.remote, results: [])
         if settlement.needsNotice {
-            record.notice = report(on: chunk, settlement, original: original, isWhole: &isWhole, now, &effects)
+            record.notice = report(on: chunk, settlement, original: original, isWhole: &isWhole)
         }
         record.results.reserveCapacity(chunk.count)
         for (recipient, verdict) in chunk {
@@ -169,8 +159,8 @@ extension Node {
                 record.results[record.results.count - 1].isReportedOn = true
             }
         }
-        if checks.wantsSample(at: now.instant) { sampleSender(of: settlement, now) }
-        if outbound.hasFeedback { keepDelivered(&record, of: key, now) }
+        if checks.wantsSample(at: now.instant) { sampleSender(of: settlement) }
+        if outbound.hasFeedback { keepDelivered(&record, of: key) }
         queue[key].uncommitted += 1
         let journal = queue[key].journal
         var noticeKey: MessageKey?
@@ -183,7 +173,7 @@ extension Node {
         journals.follow(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, asker))
     }
 
-    private mutating func continueOrEndJob(_ settlement: Settlement, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func continueOrEndJob(_ settlement: Settlement) {
         let key = settlement.message
         guard let job = settlement.job else {
             // A settlement without a job may be an operator's `bounce`. Clear the pending command, which has blocked new tries.
@@ -197,33 +187,32 @@ extension Node {
             && queue.jobs[job].tried | queue.jobs[job].stalledAt == 0
         if queue[key].pendingCommand != nil || settlement.continuing.isEmpty || state != .serving || isOutdated {
             queue[key].undoTry(of: settlement.continuing, until: now.instant)
-            return endJob(job, now, &effects)
+            return endJob(job)
         }
         queue.jobs[job].recipients = settlement.continuing
         queue.jobs[job].place = .unplaced
         queue.jobs[job].queued = now.instant
-        place(job, now, &effects)
+        place(job)
     }
 
-    mutating func endJob(_ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func endJob(_ job: JobKey) {
         let key = queue.jobs[job].message
         removeJob(job)
         queue[key].jobs -= 1
         queue.scheduleAfterJob(key, at: now.instant)
-        if queue[key].jobs == 0 { carryOutPending(key, now, &effects) }
+        if queue[key].jobs == 0 { carryOutPending(key) }
     }
 
     // MARK: Committed
 
     mutating func outcomeCommitted(
-        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts, notice: MessageKey?, _ asker: Asker?,
-        _ now: Now, _ effects: inout [NodeEffect]
+        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts, notice: MessageKey?, _ asker: Asker?
     ) {
         let mark = Activity.begin("delivery", of: record.message)
         defer { mark.end() }
         queue[key].uncommitted -= 1
         if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
-            noteReclaimed(queue[key].journal, now, &effects)
+            noteReclaimed(queue[key].journal)
         }
         let lane = outbound.lanes.index(of: record.upstream)
         var delivered: Int?
@@ -234,27 +223,27 @@ extension Node {
             var replyClass: ReplyClass?
             if result.code >= 400 {
                 let meaning = classify(result.smtpReply, at: nil, provider, key, result.recipient)
-                rejection = noteFailure(result, meaning, of: key, at: lane, now) ?? rejection
+                rejection = noteFailure(result, meaning, of: key, at: lane) ?? rejection
                 replyClass = meaning.replyClass
             }
             if result.status == .delivered { delivered = Int(result.recipient) }
-            note(result, of: key, record, facts, (lane, provider, replyClass), now, &effects)
+            note(result, of: key, record, facts, (lane, provider, replyClass))
         }
         if let delivered {
-            countDeparture(of: delivered, in: key, by: lane, facts, now)
+            countDeparture(of: delivered, in: key, by: lane, facts)
         } else if let rejection {
-            countRejection(of: key, rejection, now)
+            countRejection(of: key, rejection)
         }
-        if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
+        if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
         if let notice, let accept = record.notice {
-            acceptCommitted(notice, since: now.instant, Note.Accepted(accept), now, &effects)
+            acceptCommitted(notice, since: now.instant, Note.Accepted(accept))
         }
-        removeIfFinished(key, now, &effects)
+        removeIfFinished(key)
     }
 
     private mutating func note(
         _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts,
-        _ labels: (lane: Int?, provider: ProviderID, replyClass: ReplyClass?), _ now: Now, _ effects: inout [NodeEffect]
+        _ labels: (lane: Int?, provider: ProviderID, replyClass: ReplyClass?)
     ) {
         let (lane, provider, replyClass) = labels
         let status: Note.Result.Status
@@ -281,33 +270,32 @@ extension Node {
         }
         let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
         statistics.add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
-        effects.append(
-            .note(
-                .result(
-                    Note.Result(
-                        id: record.message, to: recipient.bytes,
-                        upstream: record.upstream, remote: record.remote, status: status, code: result.code,
-                        enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, delay: delay,
-                        queued: facts.queued, transaction: facts.transaction,
-                        epoch: journals.epoch(of: queue[key].journal),
-                        next: result.due.map { max(.zero, $0 - now.wall) },
-                        replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
-                        recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
-                        client: queue[key].clientAddress, categories: queue[key].categories))))
+        turn.log(
+            .result(
+                Note.Result(
+                    id: record.message, to: recipient.bytes,
+                    upstream: record.upstream, remote: record.remote, status: status, code: result.code,
+                    enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, delay: delay,
+                    queued: facts.queued, transaction: facts.transaction,
+                    epoch: journals.epoch(of: queue[key].journal),
+                    next: result.due.map { max(.zero, $0 - now.wall) },
+                    replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
+                    recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
+                    client: queue[key].clientAddress, categories: queue[key].categories)))
     }
 
     /// Removes a message from the index once all its recipients are finished, none is kept, and their outcomes are committed.
-    mutating func removeIfFinished(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func removeIfFinished(_ key: MessageKey) {
         guard queue[key].unfinished == 0, queue[key].uncommitted == 0, queue[key].jobs == 0 else { return }
-        if !queue[key].isOnlyKept { noteDone(key, now, &effects) }
+        if !queue[key].isOnlyKept { noteDone(key) }
         setOnlyKept(queue[key].keptCount > 0, key)
         guard queue[key].keptCount == 0, let message = queue.remove(key) else { return }
         journals.countFinished(size: message.size, in: message.journal)
         noteFinished(message.id, size: message.size, in: message.journal)
-        retireIfFinished(message.journal, now, &effects)
+        retireIfFinished(message.journal)
     }
 
-    private mutating func noteDone(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func noteDone(_ key: MessageKey) {
         var sent = 0
         var bounced = 0
         for index in queue[key].recipients.indices {
@@ -318,10 +306,10 @@ extension Node {
             }
         }
         let id = queue[key].id
-        effects.append(.note(.done(message: id, sent: sent, bounced: bounced, age: now.wall - queue[key].accepted)))
+        turn.log(.done(message: id, sent: sent, bounced: bounced, age: now.wall - queue[key].accepted))
         if bounced > 0, queue[key].reversePath == nil {
             statistics.counters.bouncesDropped += 1
-            effects.append(.note(.bounceDropped(id, reason: "the message has the null sender")))
+            turn.log(.bounceDropped(id, reason: "the message has the null sender"))
         }
     }
 }

@@ -28,26 +28,25 @@ extension Node {
     @discardableResult
     mutating func confirmUnknownUser(
         _ address: Address, _ reply: Reply, _ provider: ProviderID, upstream: String, user: String,
-        submitted: WallTime? = nil, isConfirmed: Bool = false, _ now: Now, _ effects: inout [NodeEffect]
+        submitted: WallTime? = nil, isConfirmed: Bool = false
     ) -> Bool {
         let name = provider == .other ? address.domainKey : router.providers.name(provider)
-        let isOutage = outage(at: name, now) != nil
+        let isOutage = outage(at: name) != nil
         let finding = shared.outages.recordRejection(
             of: address, reply, provider, named: name, submitted: submitted, isOutage: isOutage, now)
-        if finding == .newOutage { beginOutage(at: name, reply, now, &effects) }
+        if finding == .newOutage { beginOutage(at: name, reply) }
         guard finding == .unknownUser else { return false }
         hardBounced(
             address, reply, upstream: upstream, user: user, isConfirmed: isConfirmed,
-            expiry: isOutage ? min(Node.suppressionDuringOutage, configuration.suppressions.expiry) : nil, now, &effects
-        )
+            expiry: isOutage ? min(Node.suppressionDuringOutage, configuration.suppressions.expiry) : nil)
         return true
     }
 
-    func outage(at provider: String, _ now: Now) -> ClusterRecord? {
+    func outage(at provider: String) -> ClusterRecord? {
         recorded(ProviderOutages.recordKey(provider), at: now)
     }
 
-    private mutating func beginOutage(at provider: String, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func beginOutage(at provider: String, _ reply: Reply) {
         let text = String(reply.description.prefix(Suppression.maximumReason))
         let until = now.wall + configuration.suppressions.outageDeferral
         // If the records are full, status reports `records-full`.
@@ -56,16 +55,16 @@ extension Node {
                 ProviderOutages.recordKey(provider), to: Array(text.utf8), expiry: until, at: now.wall))
                 != nil
         else { return }
-        effects.append(.note(.providerOutage(provider, reply: text)))
-        recordsChanged(now, &effects)
+        turn.log(.providerOutage(provider, reply: text))
+        recordsChanged()
         shared.outages.requestReview(at: now.instant)
-        reviewOutages(now, &effects)
+        reviewOutages()
     }
 
     /// Once a second, withdraws the suppressions that an outage explains, whichever node detected it.
-    mutating func reviewOutages(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewOutages() {
         let addresses = shared.outages.review(shared.records, now)
-        withdrawSuppressions(of: addresses, now, &effects)
+        withdrawSuppressions(of: addresses)
     }
 }
 

@@ -16,19 +16,19 @@ extension Node {
     }
 
     /// Ends a job that was just taken from its lane, if it lacks quota there. Its message is routed again in the next turn.
-    mutating func takeBackForQuota(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+    mutating func takeBackForQuota(_ key: JobKey, _ lane: Int) -> Bool {
         guard !queue.jobs[key].hasToken, lacksQuota(key, lane), queue[queue.jobs[key].message].pendingCommand == nil
         else { return false }
         let message = queue.jobs[key].message
         leaveLane(key, lane)
-        returnRecipients(of: key, to: message, now)
+        returnRecipients(of: key, to: message)
         queue.scheduleAfterJob(message, at: now.instant)
         outbound.lanes[lane].countTakenBack()
         return true
     }
 
     /// Records the wait for `quotaProblem`, except for low-priority mail, which is denied the reserved quota on purpose.
-    mutating func noteWaitingForQuota(_ key: JobKey, at upstreams: Router.Mask, _ now: Now) {
+    mutating func noteWaitingForQuota(_ key: JobKey, at upstreams: Router.Mask) {
         guard queue.jobs[key].priority >= 0 else { return }
         for lane in outbound.lanes.indices where upstreams.has(upstream: lane) {
             outbound.lanes[lane].recordLackOfQuota(for: queue.jobs[key].provider, at: now.instant)

@@ -16,7 +16,7 @@ extension Node {
     ///   - isWhole: Whether to return the whole message. Cleared once a report has done so.
     mutating func report(
         on verdicts: ArraySlice<(recipient: UInt32, verdict: Verdict)>, _ settlement: Settlement, original: [UInt8],
-        isWhole: inout Bool, _ now: Now, _ effects: inout [NodeEffect]
+        isWhole: inout Bool
     ) -> AcceptRecord? {
         let key = settlement.message
         let mark = Activity.begin("bounce", of: queue[key].id)
@@ -26,7 +26,7 @@ extension Node {
         let entries = settlement.reportEntries(for: verdicts, queue[key], now)
         guard !entries.isEmpty else { return nil }
         if entries.contains(where: { $0.cause == .delayed }) { queue[key].hasWarned = true }
-        guard mayReport(to: sender, on: queue[key].id, now, &effects) else { return nil }
+        guard mayReport(to: sender, on: queue[key].id) else { return nil }
         let route = settlement.job.flatMap { router.lifetime(route: queue.jobs[$0].route) }
         let id = MessageID(identifiers.next(at: now.wall))
         var report = DeliveryReport(
@@ -43,7 +43,7 @@ extension Node {
             return record
         }
         statistics.counters.bouncesDropped += 1
-        effects.append(.note(.bounceDropped(queue[key].id, reason: "its addresses are too long for a bounce")))
+        turn.log(.bounceDropped(queue[key].id, reason: "its addresses are too long for a bounce"))
         return nil
     }
 
@@ -52,18 +52,14 @@ extension Node {
     package static let signaturesPerTurn = 100
 
     /// Applies `bounces.rate`, which protects the victims of forged senders from a flood of reports.
-    private mutating func mayReport(
-        to sender: Address, on message: MessageID, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    private mutating func mayReport(to sender: Address, on message: MessageID) -> Bool {
         guard let rate = configuration.bounces.rate else { return true }
         let name = String(decoding: sender.localPart, as: UTF8.self)
         let client = ClientBook.Client.reported(name + "@" + sender.domainKey)
         guard inbound.clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
         statistics.counters.bouncesDropped += 1
-        effects.append(
-            .note(
-                .bounceDropped(message, reason: "bounces to \(sender) have reached the limit in delivery.bounces.rate"))
-        )
+        turn.log(
+            .bounceDropped(message, reason: "bounces to \(sender) have reached the limit in delivery.bounces.rate"))
         return false
     }
 

@@ -12,16 +12,16 @@ extension Node {
     private static let spamToHold = 10.0
 
     /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
-    mutating func confirmSpam(_ second: Failure, _ job: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func confirmSpam(_ second: Failure, _ job: JobKey) {
         let first = queue.jobs[job].failures?.first { $0.cause == .spam } ?? second
         let sender = opinionKey(job, rejectedBy: first.upstream)
         inbound.clients.add(.confirmations, of: .judged(sender), within: [Node.opinions], at: now.wall)
-        if second.cause == .spam { wasCalledSpam(judgedSender(job), second.reply, now, &effects) }
+        if second.cause == .spam { wasCalledSpam(judgedSender(job), second.reply) }
     }
 
     /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
     /// opinions, the job bounces if the second upstream rejected all of those messages too, and is otherwise deferred.
-    mutating func secondOpinion(for job: JobKey, after lane: Int, _ now: Now) -> FailoverPolicy.Decision {
+    mutating func secondOpinion(for job: JobKey, after lane: Int) -> FailoverPolicy.Decision {
         let mail = queue.mail(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
         let sender = opinionKey(job, rejectedBy: lane)
@@ -51,9 +51,7 @@ extension Node {
             ? .clientAt(queue[key].clientName, provider: place) : .userAt(user, provider: place)
     }
 
-    private mutating func wasCalledSpam(
-        _ sender: MailRule.Subject, _ reply: Reply, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func wasCalledSpam(_ sender: MailRule.Subject, _ reply: Reply) {
         inbound.clients.add(.spam, of: .judged(sender.key), within: [Node.opinions], at: now.wall)
         let count = inbound.clients.used(.spam, of: .judged(sender.key), per: Node.opinions.period, at: now.wall)
         guard count >= Node.spamToHold, shared.records.value(MailRule.key(suspending: sender), at: now.wall) == nil
@@ -65,7 +63,7 @@ extension Node {
             at: now.wall)
         // If the records are full, status reports `records-full`.
         guard (try? shared.records.set([rule.write], at: now.wall)) != nil else { return }
-        recordsChanged(now, &effects)
+        recordsChanged()
     }
 
     // MARK: Places

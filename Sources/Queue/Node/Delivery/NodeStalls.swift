@@ -34,7 +34,7 @@ extension Node {
     /// When to wake up for `reviewStalls`. Nil if there are no jobs, or in a cluster, where heartbeats cause enough ticks.
     var stallDeadline: Instant? { queue.jobs.count > 0 && cluster.otherNodes.isEmpty ? outbound.stalls.next : nil }
 
-    mutating func reviewStalls(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewStalls() {
         guard outbound.stalls.beginReview(at: now.instant) else { return }
         let limits = outbound.lanes.indices.map { router.monitor.stallLimit(of: $0) }
         var stalled: [(id: ConnectionID, lane: Int, wait: Duration)] = []
@@ -54,7 +54,7 @@ extension Node {
             let peers = sample.waiting > 0 ? router.peers(of: lane) : []
             if router.monitor.review(sample, of: lane, peers: peers, at: now.instant) { isAnyCongested = true }
         }
-        for (id, _, wait) in stalled { abandon(id, after: wait, now, &effects) }
+        for (id, _, wait) in stalled { abandon(id, after: wait) }
         if isAnyCongested, outbound.lanes.count > 1, !waits.review.isMovingCongested,
             outbound.stalls.beginPass(over: queue.jobs.places, at: now.instant)
         {
@@ -66,29 +66,29 @@ extension Node {
 
     /// Aborts a stalled connection's transactions that have not sent the final dot, if their mail suffers and another upstream
     /// can take it.
-    private mutating func abandon(_ id: ConnectionID, after wait: Duration, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func abandon(_ id: ConnectionID, after wait: Duration) {
         guard let connection = outbound.connection(id), let current = connection.current else { return }
         let lane = connection.lane
         outbound.lanes[lane].pool.removePipelinable(id)
         guard !router.monitor.authoritative.has(upstream: lane) else { return }
-        if let next = connection.next, leavesStalled(lane, next.job, now), current.isDotSent {
-            abort(next.id, on: id, now, &effects)
+        if let next = connection.next, leavesStalled(lane, next.job), current.isDotSent {
+            abort(next.id, on: id)
         }
-        guard current.stall == nil, isTooLate(current, on: connection, now), leavesStalled(lane, current.job, now)
+        guard current.stall == nil, isTooLate(current, on: connection), leavesStalled(lane, current.job)
         else { return }
         let reply = Reply(
             451, 4, 4, 2, "Baton got no reply \(current.isDotSent ? "to the final dot " : "")within \(wait.short)")
         outbound.connections[id.key].current?.stall = reply
         if current.isDotSent {
             // The upstream may have accepted this message, so keep waiting. Later mail can go elsewhere.
-            blame(Failure(upstream: lane, reply: reply, stage: .finalDot, cause: .overdue), current.job, now, &effects)
+            blame(Failure(upstream: lane, reply: reply, stage: .finalDot, cause: .overdue), current.job)
         } else {
-            effects.append(.interrupt(id, transaction: current.id))
+            turn.emit(.interrupt(id, transaction: current.id))
         }
     }
 
     /// Whether a stalled transaction has missed `targetDelay` or, before its final dot, is about to or keeps other mail waiting.
-    private func isTooLate(_ handed: LaneConnection.Handed, on connection: LaneConnection, _ now: Now) -> Bool {
+    private func isTooLate(_ handed: LaneConnection.Handed, on connection: LaneConnection) -> Bool {
         guard queue.jobs.contains(handed.job) else { return false }
         if handed.isDotSent {
             return outbound.stalledTime(of: connection, stallLimit: router.settings.targetDelay, queue, now) != nil
@@ -98,9 +98,9 @@ extension Node {
     }
 
     /// Marks the job to avoid this upstream and returns true, unless the job has no alternative or has stalled here before.
-    private mutating func leavesStalled(_ lane: Int, _ job: JobKey, _ now: Now) -> Bool {
+    private mutating func leavesStalled(_ lane: Int, _ job: JobKey) -> Bool {
         guard queue.jobs.contains(job), !queue.jobs[job].stalledAt.has(upstream: lane),
-            hasAlternative(for: job, stalled: Router.Mask.only(lane), now)
+            hasAlternative(for: job, stalled: Router.Mask.only(lane))
         else { return false }
         queue.jobs[job].stalledAt |= Router.Mask.only(lane)
         return true
@@ -109,7 +109,7 @@ extension Node {
     // MARK: Congested lanes
 
     /// Checks the next batch of jobs, and reroutes those that wait in a congested lane and have an alternative upstream.
-    mutating func moveCongestedJobs(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func moveCongestedJobs() {
         guard waits.review.isMovingCongested else { return }
         let places = waits.review.takeCongestedSlots()
         var waiting: [(job: JobKey, lane: Int)] = []
@@ -119,9 +119,9 @@ extension Node {
             }
         }
         for (job, lane) in waiting where queue.jobs.contains(job) && queue.jobs[job].place == .ready(upstream: lane) {
-            guard hasAlternative(for: job, now), withdraw(job) else { continue }
+            guard hasAlternative(for: job), withdraw(job) else { continue }
             (queue.jobs[job].hasBegun, queue.jobs[job].needsFreshConnection) = (false, false)
-            place(job, now, &effects)
+            place(job)
         }
     }
 }

@@ -9,9 +9,7 @@ internal import SMTP
 extension Node {
     /// Ends one transaction: gives its recipients their verdicts, or continues the job on another upstream or connection.
     mutating func settle(
-        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
-        isStale: Bool,
-        _ now: Now, _ effects: inout [NodeEffect]
+        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult], isStale: Bool
     ) {
         let transaction = outbound.transactions.remove(SlabKey(number: handed.id))
         let lane = source.lane
@@ -27,8 +25,7 @@ extension Node {
         // The transaction's place in a provider's `maximumConnections` is free.
         if source.isDirect { outbound.lanes[lane].askLimits(at: now.instant) }
         if let orphan = transaction?.orphan {
-            return orphanEnded(
-                orphan, results, source, now, &effects)
+            return orphanEnded(orphan, results, source)
         }
         guard queue.jobs.contains(handed.job) else { return }
         let key = queue.jobs[handed.job].message
@@ -48,22 +45,22 @@ extension Node {
         settlement.facts = DeliveryFacts(
             queued: handed.began - handed.queued, transaction: now.instant - handed.began, provider: handed.provider)
         var reason = isStale ? nil : reasonToRepeat(results, handed, lane)
-        if source.isDirect, let id = transaction?.connection, reviewSession(id, handed.job, results, now, &effects) {
+        if source.isDirect, let id = transaction?.connection, reviewSession(id, handed.job, results) {
             reason = "too many messages for one session"
         }
         if let reason {
             settlement.verdicts = zip(handed.recipients, results).map { ($0, .notSent($1.reply, reason)) }
             settlement.continuing = handed.recipients
-            return finish(&settlement, now, &effects)
+            return finish(&settlement)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
-            settlement.continuing = applyConcurrencyLimit(results, handed, on: id, source, now, &effects)
+            settlement.continuing = applyConcurrencyLimit(results, handed, on: id, source)
         }
-        if watchesSenders, !isStale { countTried(handed, of: key, now) }
+        if watchesSenders, !isStale { countTried(handed, of: key) }
         var found = TransactionFindings()
         let limited = settlement.continuing.isEmpty ? nil : Set(settlement.continuing)
         let actions =
-            source.isDirect && !isStale ? reviewDirect(handed, source, results, mayDetour: limited == nil, now) : nil
+            source.isDirect && !isStale ? reviewDirect(handed, source, results, mayDetour: limited == nil) : nil
         for (recipient, result) in zip(handed.recipients, results) {
             if let action = actions?[recipient], limited?.contains(recipient) != true {
                 found.add(action, for: recipient, at: result.stage, lane, to: &settlement)
@@ -84,11 +81,11 @@ extension Node {
             case .unanswered(let reason):
                 if recipient == handed.recipients[0], handed.stall == nil {
                     let failure = Failure(upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
-                    blame(failure, handed.job, now, &effects)
+                    blame(failure, handed.job)
                 }
                 settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
-                let verdict = judge(reply, at: result.stage, recipient, handed.job, source, &found, now, &effects)
+                let verdict = judge(reply, at: result.stage, recipient, handed.job, source, &found)
                 if let verdict { settlement.verdicts.append((recipient, verdict)) }
             case .notSent(.notPermitted, _) where handed.stall != nil:
                 found.evidence.refusal = handed.stall
@@ -119,30 +116,28 @@ extension Node {
             }
         }
         found.extendContentVerdict(to: &settlement)
-        if found.evidence.refusal != nil || found.objection?.kind == .spam { noteRefused(handed, by: lane, now) }
+        if found.evidence.refusal != nil || found.objection?.kind == .spam { noteRefused(handed, by: lane) }
         if let denial = found.denial, found.evidence.delivered == 0 {
             let domain = source.isDirect ? queue[key].recipients[Int(handed.recipients[0])].address.domainKey : ""
             noteDenial(by: lane, denial, domain: domain)
         }
-        if found.evidence.delivered > 0 { blameEarlierFailures(of: handed.job, witness: lane, now, &effects) }
+        if found.evidence.delivered > 0 { blameEarlierFailures(of: handed.job, witness: lane) }
         let failsOver =
-            !found.failed.isEmpty && failOver(found.failed, of: handed.job, &settlement, now, &effects)
-        learn(&found, handed, lane, now, &effects)
-        if !failsOver, !found.failed.isEmpty { noteUndelivered(found, settlement, handed.job, now) }
+            !found.failed.isEmpty && failOver(found.failed, of: handed.job, &settlement)
+        learn(&found, handed, lane)
+        if !failsOver, !found.failed.isEmpty { noteUndelivered(found, settlement, handed.job) }
         if limited == nil {
             // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
             // does not defer all domains. A probe always counts, so that parked mail can expire.
             let isOutage = router.monitor.results[lane].defersEverything && queue.jobs[handed.job].countedBy == nil
             let mayBlame = source.isDirect ? settlement.continuing.isEmpty : !failsOver && !isOutage
-            recordDomainResults(handed, results, isDirect: source.isDirect, mayBlame: mayBlame, now)
+            recordDomainResults(handed, results, isDirect: source.isDirect, mayBlame: mayBlame)
         }
-        finish(&settlement, now, &effects)
+        finish(&settlement)
     }
 
     /// Handles the end of a try in which no upstream accepted the failed recipients.
-    private mutating func noteUndelivered(
-        _ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey, _ now: Now
-    ) {
+    private mutating func noteUndelivered(_ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey) {
         guard settlement.continuing.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred }) else {
             return
         }
@@ -151,7 +146,7 @@ extension Node {
         let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.direct : 0)
         waits.upstreams.add(settlement.message, of: &queue, awaiting: awaited)
         if found.isAccessRefused { waits.upstreams.scheduleProbes(of: awaited, among: outbound.lanes.indices, now) }
-        awaitUnusableUpstreams(for: job, now)
+        awaitUnusableUpstreams(for: job)
         if found.objection?.kind == .spam, found.evidence.refusal == nil { return }
         guard found.evidence.delivered == 0, !found.evidence.isKnownDestinationFault else { return }
         for failure in queue.jobs[job].failures ?? [] where !outbound.lanes[failure.upstream].isDirect {
@@ -160,7 +155,7 @@ extension Node {
     }
 
     /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
-    private mutating func noteRefused(_ handed: LaneConnection.Handed, by lane: Int, _ now: Now) {
+    private mutating func noteRefused(_ handed: LaneConnection.Handed, by lane: Int) {
         let key = queue.jobs[handed.job].message
         let sender = queue[key].senderKey
         router.monitor.recordRefusal(of: sender, at: .upstream(lane), now.instant)
@@ -172,13 +167,13 @@ extension Node {
     /// Classifies one recipient's rejection. Returns its verdict, or nil if it may fail over.
     private mutating func judge(
         _ reply: Reply, at stage: Stage, _ recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source,
-        _ found: inout TransactionFindings, _ now: Now, _ effects: inout [NodeEffect]
+        _ found: inout TransactionFindings
     ) -> Verdict? {
         let lane = source.lane
         let key = queue.jobs[job].message
         let meaning = classify(reply, at: stage, queue.jobs[job].provider, key, recipient)
         noteGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
-        let judgement = FailoverPolicy.judge(reply, at: stage, meaning, context(of: recipient, job, source, now))
+        let judgement = FailoverPolicy.judge(reply, at: stage, meaning, context(of: recipient, job, source))
         if judgement.objection == .spam || judgement.objection == .policy {
             // A retry stays with this upstream, like a greylisted one. By weight it could evade the verdict.
             queue[key].recipients[Int(recipient)].greylisting = Greylisting(lane: lane, source: nil)
@@ -204,15 +199,15 @@ extension Node {
         let isUnknownUser = meaning.replyClass == .badRecipient && stage != .mail
         switch judgement.action {
         case .bounce: return .failed(reply)
-        case .bounceUnknownUser: return verdict(forUnknownUser: address, reply, of: job, at: lane, now, &effects)
+        case .bounceUnknownUser: return verdict(forUnknownUser: address, reply, of: job, at: lane)
         case .bounceUnknownDomain:
-            countBounce(to: address, of: job, isDomainDead: true, now, &effects)
+            countBounce(to: address, of: job, isDomainDead: true)
             return .failed(reply)
         case .bounceUnlessStorm:
             let failure = Failure(upstream: lane, reply: reply, stage: stage)
             let failed = FailedRecipient(
                 recipient: recipient, failure: failure, isUnknownUser: isUnknownUser && stage == .rcpt)
-            let verdict = bounceOrHold(failed, of: job, isChecked: false, now, &effects)
+            let verdict = bounceOrHold(failed, of: job, isChecked: false)
             if stage == .finalDot { found.contentVerdict = verdict }
             return verdict
         case .hold:
@@ -228,13 +223,13 @@ extension Node {
         }
     }
 
-    private func context(of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source, _ now: Now)
+    private func context(of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source)
         -> FailoverPolicy.Context
     {
         let key = queue.jobs[job].message
         var context = FailoverPolicy.Context()
         context.isDirect = source.isDirect
-        context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane, now)
+        context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane)
         context.hasKnownProvider = queue.jobs[job].provider != .other
         context.isAuthoritative = router.monitor.authoritative.has(upstream: source.lane)
         context.deliversOtherMail = router.monitor.deliversOtherMail(
@@ -271,10 +266,7 @@ extension Node {
 
     // MARK: Upstream health and reputation
 
-    private mutating func learn(
-        _ found: inout TransactionFindings, _ handed: LaneConnection.Handed, _ lane: Int, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    private mutating func learn(_ found: inout TransactionFindings, _ handed: LaneConnection.Handed, _ lane: Int) {
         found.evidence.began = handed.began
         found.evidence.failed = found.failed.count
         found.evidence.isOverdue = handed.stall != nil
@@ -293,7 +285,7 @@ extension Node {
             router.monitor.record(
                 .objection(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
         }
-        if found.evidence.delivered > 0 { countSent(found.evidence.delivered, to: handed.provider, lane, now) }
+        if found.evidence.delivered > 0 { countSent(found.evidence.delivered, to: handed.provider, lane) }
         if let stage = found.evidence.throttledAt {
             // Throttling at MAIL applies to the whole upstream, not to one provider.
             router.limits.rateLimited(upstream: lane, provider: stage == .mail ? nil : handed.provider, at: now.instant)
@@ -301,11 +293,11 @@ extension Node {
         let changes = router.monitor.record(found.evidence, of: lane, for: queue.mail(of: handed.job), at: now)
         guard changes.rawValue != 0 || found.hasAccessAgain else { return }
         let name = outbound.lanes[lane].upstream.name
-        if changes.contains(.cameUp) { upstreamRecovered(lane, now, &effects) }
+        if changes.contains(.cameUp) { upstreamRecovered(lane) }
         if changes.contains(.beganRefusing), let reply = found.evidence.refusal {
-            effects.append(.note(.upstreamRefusing(name, reply: reply.description)))
+            turn.log(.upstreamRefusing(name, reply: reply.description))
         }
-        if changes.contains(.stoppedRefusing) { effects.append(.note(.upstreamUp(name))) }
+        if changes.contains(.stoppedRefusing) { turn.log(.upstreamUp(name)) }
         if changes.contains(.stoppedDeferring), waits.upstreams.tryRefused(by: lane, now) {
             waits.destinations.probeAll(onlyRelayed: true)
         } else if changes.contains(.stoppedRefusing) || found.hasAccessAgain && !outbound.lanes[lane].isDirect {
@@ -313,7 +305,7 @@ extension Node {
         }
     }
 
-    private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: Int, _ now: Now) {
+    private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: Int) {
         outbound.lanes[lane].resetRetryPauses()
         router.cost.sent(upstream: lane, recipients: recipients, at: now)
         let wasPaced = router.limits.hasPaces

@@ -26,10 +26,10 @@ struct Outbound: ~Copyable, Sendable {
     }
 
     /// Aborts the transactions at this upstream that are assigned to a connection but have not started.
-    func takeBackAhead(_ lane: Int, _ effects: inout [NodeEffect]) {
+    func takeBackAhead(_ lane: Int, _ turn: inout Turn) {
         connections.forEach { key, connection in
             guard connection.lane == lane, let next = connection.next, next.isAhead else { return }
-            effects.append(.interrupt(ConnectionID(key), transaction: next.id))
+            turn.emit(.interrupt(ConnectionID(key), transaction: next.id))
         }
     }
 

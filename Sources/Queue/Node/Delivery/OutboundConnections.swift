@@ -115,18 +115,18 @@ extension Outbound {
 
     // MARK: Interrupting
 
-    func interruptBeforeDot(_ effects: inout [NodeEffect]) {
+    func interruptBeforeDot(_ turn: inout Turn) {
         connections.forEach { key, connection in
             for handed in connection.assignments where !handed.isDotSent {
-                effects.append(.interrupt(ConnectionID(key), transaction: handed.id))
+                turn.emit(.interrupt(ConnectionID(key), transaction: handed.id))
             }
         }
     }
 
     /// Aborts a job's transaction, unless its final dot is sent.
-    func interrupt(_ job: JobKey, on id: ConnectionID, _ effects: inout [NodeEffect]) {
+    func interrupt(_ job: JobKey, on id: ConnectionID, _ turn: inout Turn) {
         for handed in connection(id)?.assignments ?? [] where handed.job == job && !handed.isDotSent {
-            effects.append(.interrupt(id, transaction: handed.id))
+            turn.emit(.interrupt(id, transaction: handed.id))
         }
     }
 

@@ -10,7 +10,7 @@ extension Node {
     /// - Parameter mayDetour: False if some recipients already continue at the same host.
     mutating func reviewDirect(
         _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, _ results: [SMTP.RecipientResult],
-        mayDetour: Bool, _ now: Now
+        mayDetour: Bool
     ) -> [UInt32: DirectAction] {
         let (key, lane) = (handed.job, source.lane)
         guard let mail = queue.jobs[key].direct else { return [:] }
@@ -44,7 +44,7 @@ extension Node {
         let hasOtherSource = !router.monitor.sources[lane].unblocked(all, at: receiver, now.instant).isEmpty
         let hasNextHost = outbound.lanes[lane].sites[health: site].hasNextHost(at: now.instant)
         var actions = replies.actions(
-            hasOtherSource: hasOtherSource, hasOtherUpstream: hasOtherUpstream(for: key, than: lane, now))
+            hasOtherSource: hasOtherSource, hasOtherUpstream: hasOtherUpstream(for: key, than: lane))
         if mayDetour,
             let next = replies.detour(from: address, hasOtherSource: hasOtherSource, hasNextHost: hasNextHost, &actions)
         {
@@ -55,15 +55,13 @@ extension Node {
 
     /// Retires a connection that later mail should not use: its host has deferred MAIL, or is a backup that took nothing. Returns
     /// true if the host only limits the messages in one session, so that the job should get a new one.
-    mutating func reviewSession(
-        _ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult], _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    mutating func reviewSession(_ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult]) -> Bool {
         guard !results.contains(where: \.isDelivered), let first = results.first, let reply = first.reply else {
             return false
         }
         let isUsedUp = reply.isTransient && reply.limitsSession
         let isBackup = outbound.connection(id)?.direct.map { !$0.hosts.prefers($0.host) } == true
-        if isUsedUp || isBackup || reply.isTransient && first.stage == .mail { retire(id, now, &effects) }
+        if isUsedUp || isBackup || reply.isTransient && first.stage == .mail { retire(id) }
         guard isUsedUp, results.allSatisfy({ $0.reply == reply }), !queue.jobs[key].hadStaleConnection else {
             return false
         }

@@ -19,15 +19,15 @@ extension Node {
 
     /// - Parameter hosts: The result of the lookup that the job has waited for.
     mutating func enterSite(_ key: JobKey, _ lane: Int, atHead: Bool, hosts: MailHosts? = nil) {
-        outbound.lanes[lane].returnToken(of: &queue.jobs[key], to: &router.limits, at: present.instant)
+        outbound.lanes[lane].returnToken(of: &queue.jobs[key], to: &router.limits, at: now.instant)
         let domain = queue.domain(of: key)
         if queue.jobs[key].direct == nil,
-            let hosts = hosts ?? outbound.lanes[lane].sites.lookups.hosts(of: domain, at: present.instant)
+            let hosts = hosts ?? outbound.lanes[lane].sites.lookups.hosts(of: domain, at: now.instant)
         {
             let isTLSOptional = queue[queue.jobs[key].message].options.tls == .optional
             queue.jobs[key].direct = DirectTry(
                 domain: domain, hosts: isTLSOptional ? hosts.withoutTLSPolicy : hosts,
-                validUntil: present.instant + Node.hostsValidity)
+                validUntil: now.instant + Node.hostsValidity)
             // The lookup may have revealed the provider.
             outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
             queue.jobs[key].provider = router.providers.provider(of: domain)
@@ -38,26 +38,23 @@ extension Node {
         queue.jobs[key].standing = .site(outbound.lanes[lane].sites.append(key, job, to: name, atHead: atHead))
     }
 
-    mutating func hostsFound(
-        _ upstream: String, _ domain: String, _ result: Result<MailHosts, DomainFailure>, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func hostsFound(_ upstream: String, _ domain: String, _ result: Result<MailHosts, DomainFailure>) {
         guard let lane = outbound.lanes.index(of: upstream) else { return }
         outbound.lanes[lane].sites.resolved(domain, result, at: now.instant)
         switch result {
         case .success(let hosts): router.providers.learn(domain: domain, mxHost: hosts.first)
         case .failure(let failure) where failure.isSilent:
             noteDenial(by: lane, failure.reply, domain: domain)
-            noteSilence(of: domain, domain: domain, failure, since: now.instant, lane, now, &effects)
+            noteSilence(of: domain, domain: domain, failure, since: now.instant, lane)
         case .failure: break
         }
-        pump(lane, now, &effects)
+        pump(lane)
     }
 
     // MARK: Starting jobs
 
     /// - Parameter allowed: How many connections this node may have; 0 while it may open none.
-    mutating func pumpDirect(_ lane: Int, allowed: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func pumpDirect(_ lane: Int, allowed: Int) {
         guard !outbound.lanes[lane].sites.isPumping else { return }
         outbound.lanes[lane].sites.isPumping = true
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
@@ -67,20 +64,20 @@ extension Node {
         while !outbound.lanes[lane].isPaused {
             let room = outbound.lanes[lane].room(allowed: allowed)
             if let site = outbound.lanes[lane].sites.nextChanged() {
-                serve(site, lane, allowed: allowed, hasTurn: false, now, &effects)
+                serve(site, lane, allowed: allowed, hasTurn: false)
             } else if let site = outbound.lanes[lane].sites.turns.next(room: room, at: now.instant) {
-                serve(site, lane, allowed: allowed, hasTurn: true, now, &effects)
+                serve(site, lane, allowed: allowed, hasTurn: true)
             } else if let (id, deadline) = connectionInTheWay(lane), deadline <= now.instant,
                 let site = outbound.connections[id.key].direct?.site
             {
                 outbound.lanes[lane].sites[health: site].isSlow = true
-                close(id, now, &effects)
+                close(id)
             } else {
                 break
             }
         }
         while let domain = outbound.lanes[lane].sites.lookups.start() {
-            effects.append(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
+            turn.emit(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
         }
         outbound.lanes[lane].sites.isPumping = false
     }
@@ -89,26 +86,24 @@ extension Node {
     private func connectionInTheWay(_ lane: Int) -> (id: ConnectionID, deadline: Instant)? {
         let isNeeded =
             outbound.lanes[lane].sites.turns.isAwaited(.firstConnection)
-            || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: present.instant)
+            || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: now.instant)
         return isNeeded ? outbound.lanes[lane].sites.longestOpening : nil
     }
 
     /// When `pumpDirect` has something to do, apart from limits.
     func directDeadline(_ lane: Int) -> Instant? {
         guard router.monitor.health[lane].isUsable else { return nil }
-        return outbound.lanes[lane].sites.hasChanged ? present.instant : connectionInTheWay(lane)?.deadline
+        return outbound.lanes[lane].sites.hasChanged ? now.instant : connectionInTheWay(lane)?.deadline
     }
 
     /// Starts a site's jobs until one must wait. With `hasTurn`, the first of them goes ahead of other sites.
-    private mutating func serve(
-        _ site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func serve(_ site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) {
         var hasTurn = hasTurn
         var isWaiting = false
         for isAtNextHost in [true, false] {
             jobs: while let key = outbound.lanes[lane].sites.first(at: site, isAtNextHost: isAtNextHost) {
                 guard !outbound.lanes[lane].isPaused else { return outbound.lanes[lane].sites.touch(site) }
-                switch step(key, at: site, lane, allowed: allowed, hasTurn: hasTurn, now, &effects) {
+                switch step(key, at: site, lane, allowed: allowed, hasTurn: hasTurn) {
                 case .removed: outbound.lanes[lane].countTakenBack()
                 case .started:
                     if hasTurn { outbound.lanes[lane].sites.turns.used(by: site) }
@@ -128,13 +123,10 @@ extension Node {
     }
 
     /// Handles the first job of a site.
-    private mutating func step(
-        _ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) -> Step {
-        guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane, now, &effects) }
+    private mutating func step(_ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) -> Step {
+        guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
         func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.isAtNextHost) }
-        if takeBackUnsendable(key, lane, now) || takeBackForQuota(key, lane, now) {
+        if takeBackUnsendable(key, lane) || takeBackForQuota(key, lane) {
             dequeue()
             return .removed
         }
@@ -145,10 +137,10 @@ extension Node {
             return .removed
         }
         let candidates = candidates(for: key, mail, at: site, lane)
-        let sources = sources(for: key, mail, at: site, lane, candidates, now)
+        let sources = sources(for: key, mail, at: site, lane, candidates)
         guard !sources.usable.isEmpty else {
             dequeue()
-            divert(key, lane, during: sources.pause, now, &effects)
+            divert(key, lane, during: sources.pause)
             return .removed
         }
         let choice = ConnectionChoice(
@@ -168,37 +160,35 @@ extension Node {
             return .blocked(limit, until: until)
         }
         dequeue()
-        start(key, mail, at: site, lane, decision, allowed: allowed, now, &effects)
+        start(key, mail, at: site, lane, decision, allowed: allowed)
         return .started
     }
 
-    private mutating func applyLookup(
-        to key: JobKey, at site: SiteKey, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Step {
+    private mutating func applyLookup(to key: JobKey, at site: SiteKey, _ lane: Int) -> Step {
         guard let result = outbound.lanes[lane].sites.lookup(of: site) else { return .blocked(nil) }
         outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
         switch result {
         case .success(let hosts): enterSite(key, lane, atHead: false, hosts: hosts)
-        case .failure where takeBackUnsendable(key, lane, now): break
+        case .failure where takeBackUnsendable(key, lane): break
         case .failure(let failure):
-            endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false, now, &effects)
+            endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false)
         }
         return .removed
     }
 
     private mutating func start(
         _ key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ decision: ConnectionChoice.Decision,
-        allowed: Int, _ now: Now, _ effects: inout [NodeEffect]
+        allowed: Int
     ) {
         switch decision {
         case .wait: preconditionFailure("a waiting job was started")
         case .use(let id):
             outbound.lanes[lane].pool.removeIdle(id)
-            assignJob(to: id, reserved: key, now, &effects)
+            assignJob(to: id, reserved: key)
         case .open(let sources, let replaced):
-            if let replaced { close(replaced, now, &effects) }
+            if let replaced { close(replaced) }
             while outbound.lanes[lane].pool.open >= allowed, let unused = outbound.lanes[lane].pool.idle.first {
-                close(unused, now, &effects)
+                close(unused)
             }
             // A working host that refuses a further connection is no reason to use its backup.
             let hasBestHost = outbound.lanes[lane].sites.connections(to: site).contains {
@@ -209,7 +199,7 @@ extension Node {
             let target = DirectTarget(
                 domain: mail.domain, hosts: hasBestHost ? mail.hosts.best : mail.hosts,
                 sources: sources.filter { !$0.isEmpty })
-            let id = open(lane, to: target, job: key, now, &effects)
+            let id = open(lane, to: target, job: key)
             outbound.connections[id.key].direct = DirectSession(
                 domain: mail.domain, hosts: mail.hosts, site: site, isAtNextHost: mail.isAtNextHost,
                 since: now.instant, source: sources[0])
@@ -226,16 +216,15 @@ extension Node {
 
     /// The source addresses that a job may use now, best first, and a pause that rules out others.
     func sources(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ candidates: [ConnectionChoice.Candidate],
-        _ now: Now
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ candidates: [ConnectionChoice.Candidate]
     ) -> (usable: [String], pause: SiteHealth.BackOff?) {
         let health = outbound.lanes[lane].sites[health: site]
         if let kept = mail.detour?.keptSource { return (health.hasNextHost(at: now.instant) ? [kept] : [], nil) }
         let (sender, queued) = (queue[queue.jobs[key].message].senderKey, queue.jobs[key].queued)
-        return health.rank(permittedSources(for: key, mail, lane, now), for: sender, queued: queued, candidates, now)
+        return health.rank(permittedSources(for: key, mail, lane), for: sender, queued: queued, candidates, now)
     }
 
-    private func permittedSources(for key: JobKey, _ mail: DirectTry, _ lane: Int, _ now: Now) -> [String] {
+    private func permittedSources(for key: JobKey, _ mail: DirectTry, _ lane: Int) -> [String] {
         let all = outbound.lanes[lane].upstream.sourceAddresses
         guard all.count > 1 else { return [all.first ?? ""] }
         let unblocked = router.monitor.sources[lane].unblocked(all, at: receiver(of: key, mail), now.instant)
@@ -257,7 +246,7 @@ extension Node {
     }
 
     func candidates(for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int) -> [ConnectionChoice.Candidate] {
-        let share = router.limits.connections(upstream: lane, at: present.instant)
-        return outbound.candidates(for: key, mail, at: site, lane, share: share, queue, at: present.instant)
+        let share = router.limits.connections(upstream: lane, at: now.instant)
+        return outbound.candidates(for: key, mail, at: site, lane, share: share, queue, at: now.instant)
     }
 }

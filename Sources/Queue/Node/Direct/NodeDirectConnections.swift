@@ -7,7 +7,7 @@ extension Node {
     /// A site that says "too many connections" may still be counting one that was just closed.
     private static let concurrencyRetries = 3
 
-    mutating func siteConnected(_ id: ConnectionID, _ facts: ConnectionFacts, _ now: Now) {
+    mutating func siteConnected(_ id: ConnectionID, _ facts: ConnectionFacts) {
         let lane = outbound.connections[id.key].lane
         outbound.lanes[lane].sites.network.heard(at: now.instant)
         guard let session = outbound.connections[id.key].direct else { return }
@@ -25,9 +25,7 @@ extension Node {
     }
 
     /// Handles the failure to get a session with any host.
-    mutating func domainFailed(
-        _ id: ConnectionID, _ failure: DomainFailure, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func domainFailed(_ id: ConnectionID, _ failure: DomainFailure) {
         guard let connection = outbound.connection(id), let domain = connection.direct?.domain ?? connection.probed
         else { return }
         let lane = connection.lane
@@ -36,32 +34,31 @@ extension Node {
         remove(id)
         if var session = connection.direct, let job, let mail = queue.jobs[job].direct {
             session.source = failure.source ?? session.source
-            sessionFailed(session, for: job, mail, failure, lane, now, &effects)
+            sessionFailed(session, for: job, mail, failure, lane)
         } else if connection.direct == nil, failure.reply.isTransient {
             noteDenial(by: lane, failure.reply, domain: domain)
         }
         if failure.isSilent {
             let site = connection.direct?.hosts.site
-            noteSilence(of: site, domain: domain, failure, since: connection.idleSince, lane, now, &effects)
+            noteSilence(of: site, domain: domain, failure, since: connection.idleSince, lane)
         } else {
             outbound.lanes[lane].sites.network.heard(at: now.instant)
             if router.monitor.health[lane].condition != .up,
                 router.monitor.record(.connected(connect: nil, greeting: nil), of: lane, at: now.instant) == .cameUp
             {
-                upstreamRecovered(lane, now, &effects)
+                upstreamRecovered(lane)
             }
         }
-        pump(lane, now, &effects)
+        pump(lane)
     }
 
     /// Learns from the failure, and queues the connection's job again or ends its try at this upstream.
     private mutating func sessionFailed(
-        _ session: DirectSession, for key: JobKey, _ mail: DirectTry, _ failure: DomainFailure, _ lane: Int,
-        _ now: Now, _ effects: inout [NodeEffect]
+        _ session: DirectSession, for key: JobKey, _ mail: DirectTry, _ failure: DomainFailure, _ lane: Int
     ) {
         let (site, source) = (session.site, session.source)
         func end(_ reply: Reply = failure.reply, remote: String = failure.remote, mayFailOver: Bool) {
-            endWithoutSession(key, lane, reply, remote: remote, mayFailOver: mayFailOver, now, &effects)
+            endWithoutSession(key, lane, reply, remote: remote, mayFailOver: mayFailOver)
         }
         if failure.isAboutTLS || failure.reply.isPermanent {
             if failure.isAboutTLS { noteDenial(by: lane, failure.reply, domain: mail.domain) }
@@ -105,7 +102,7 @@ extension Node {
         }
         // A firewall may drop or reject the packets of one address.
         guard cause == .block || failure.refusal == nil else { return end(mayFailOver: true) }
-        let (usable, pause) = sources(for: key, mail, at: site, lane, candidates, now)
+        let (usable, pause) = sources(for: key, mail, at: site, lane, candidates)
         guard usable.isEmpty || mail.detour != nil else { return enterSite(key, lane, atHead: true) }
         end(pause?.reply ?? failure.reply, remote: pause?.remote ?? failure.remote, mayFailOver: true)
     }
@@ -113,34 +110,28 @@ extension Node {
     // MARK: Jobs without a connection
 
     /// Handles a job that can use no source address now. It waits out the pause, unless that lasts and another upstream is usable.
-    mutating func divert(
-        _ key: JobKey, _ lane: Int, during pause: SiteHealth.BackOff?, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func divert(_ key: JobKey, _ lane: Int, during pause: SiteHealth.BackOff?) {
         guard let pause else {
             let reply = Reply(451, 4, 4, 1, "No other MX host or source address is usable")
-            return endWithoutSession(key, lane, reply, remote: "", mayFailOver: true, now, &effects)
+            return endWithoutSession(key, lane, reply, remote: "", mayFailOver: true)
         }
         let lasts = pause.cause == .block || pause.last - pause.since >= router.settings.targetDelay / 5
         let mayFailOver = pause.cause != .greylisting
         let hasHistory = queue.jobs[key].tried != 0 || queue.jobs[key].direct?.detour != nil
-        if hasHistory || lasts && mayFailOver && hasOtherUpstream(for: key, than: lane, now) {
-            return endWithoutSession(
-                key, lane, pause.reply, remote: pause.remote, mayFailOver: mayFailOver, now, &effects)
+        if hasHistory || lasts && mayFailOver && hasOtherUpstream(for: key, than: lane) {
+            return endWithoutSession(key, lane, pause.reply, remote: pause.remote, mayFailOver: mayFailOver)
         }
         leaveLane(key, lane)
-        postpone(key, until: pause.until, spread: pause.length, pause.reply, now, &effects)
+        postpone(key, until: pause.until, spread: pause.length, pause.reply)
     }
 
     /// Ends a job's try at this upstream. After an earlier session in the same try, that session's replies count.
-    mutating func endWithoutSession(
-        _ key: JobKey, _ lane: Int, _ reply: Reply, remote: String, mayFailOver: Bool, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func endWithoutSession(_ key: JobKey, _ lane: Int, _ reply: Reply, remote: String, mayFailOver: Bool) {
         leaveLane(key, lane)
         let job = queue.jobs[key]
         let detour = job.direct?.detour
         let isFinal = reply.isPermanent && detour == nil && !configuration.softBounce
-        let hasWayOut = mayFailOver && hasOtherUpstream(for: key, than: lane, now)
+        let hasWayOut = mayFailOver && hasOtherUpstream(for: key, than: lane)
         var settlement = Settlement(
             message: job.message, job: key, upstream: outbound.lanes[lane].upstream.name,
             remote: detour?.remote ?? remote, verdicts: [])
@@ -154,51 +145,48 @@ extension Node {
                 settlement.verdicts.append((recipient, isFinal ? .failed(reply) : .deferred(reply)))
             }
         }
-        let failsOver = !failed.isEmpty && failOver(failed, of: key, &settlement, now, &effects)
+        let failsOver = !failed.isEmpty && failOver(failed, of: key, &settlement)
         if failsOver, let mail = job.direct {
             router.monitor.record(.diverted(receiver(of: key, mail)), of: lane, at: now.instant)
         } else if detour?.staying.isEmpty != false {
             let address = queue[job.message].recipients[Int(job.recipients[0])].address
             let deferral = detour?.replies[job.recipients[0]] ?? (reply.isTransient ? reply : nil)
-            recordDomainResult(address, deferral: deferral, key, now)
+            recordDomainResult(address, deferral: deferral, key)
         }
-        finish(&settlement, now, &effects)
+        finish(&settlement)
     }
 
     // MARK: The network
 
     /// - Parameter site: Nil for a probe.
-    mutating func noteSilence(
-        of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: Int, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func noteSilence(of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: Int) {
         let finding = outbound.lanes[lane].sites.network.wasSilent(site, domain: domain, since: since)
-        if case .suspicion(let witness) = finding { probe(lane, at: witness, now, &effects) }
+        if case .suspicion(let witness) = finding { probe(lane, at: witness) }
         guard finding == .outage || site == nil && router.monitor.health[lane].condition != .up else { return }
         takeDown(
             lane, "several domains in a row did not respond, most recently \(domain): \(failure.reply)",
-            stage: .connect, isAccess: false, now, &effects)
+            stage: .connect, isAccess: false)
     }
 
     /// Lets new mail test the direct upstreams of its route that are down, since the silent domains may just be dead ones.
-    mutating func probeDirect(for key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func probeDirect(for key: JobKey) {
         let down =
             router.mask(route: queue.jobs[key].route, isNullSender: false) & router.monitor.direct
             & ~(router.monitor.usable | router.monitor.off)
         for lane in outbound.lanes.indices where down.has(upstream: lane) {
             let domain = queue.domain(of: key)
-            if outbound.lanes[lane].sites.network.want(domain) { probe(lane, at: domain, now, &effects) }
+            if outbound.lanes[lane].sites.network.want(domain) { probe(lane, at: domain) }
         }
     }
 
     /// Opens a connection that carries no mail, if there is room for it.
-    mutating func probe(_ lane: Int, at domain: String, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func probe(_ lane: Int, at domain: String) {
         let share = max(1, router.limits.connections(upstream: lane, at: now.instant))
         guard state == .serving, outbound.lanes[lane].pool.open < share else {
             return outbound.lanes[lane].sites.network.abandonProbe(of: domain)
         }
         let sources = outbound.lanes[lane].upstream.sourceAddresses.shuffled(using: &random)
-        let id = open(lane, to: DirectTarget(domain: domain, hosts: nil, sources: sources), now, &effects)
+        let id = open(lane, to: DirectTarget(domain: domain, hosts: nil, sources: sources))
         outbound.connections[id.key].probed = domain
     }
 }

@@ -12,18 +12,15 @@ enum DuplicateCause: String {
 /// Writes the frames that list possible duplicates (`protocol.md`, 'Possible duplicates').
 extension Node {
     /// - Parameter recipients: Empty for all.
-    mutating func mark(
-        _ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func mark(_ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause) {
         guard mayWrite(4), isActive(journal), !has(.uncertainUnlisted) else { return }
         let record = CommandRecord(
             message: id, recipients: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
             time: now.wall, by: Node.ownName, reason: cause.rawValue)
-        append(.uncertain(record), to: journal, then: .nothing, now, &effects)
+        append(.uncertain(record), to: journal, then: .nothing)
         fold(uncertain: id)
         // An attempt without a result is logged with its recipients.
-        if cause != .noResult { effects.append(.note(.possibleDuplicate(id, reason: cause.rawValue))) }
+        if cause != .noResult { turn.log(.possibleDuplicate(id, reason: cause.rawValue)) }
     }
 
     mutating func fold(uncertain id: MessageID) {
@@ -31,15 +28,13 @@ extension Node {
         inbound.suspects.remove(twin: id)
     }
 
-    mutating func markOpenAttempts(of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func markOpenAttempts(of key: MessageKey) {
         let open = queue[key].recipients.indices.filter { queue[key].recipients[$0].openAttempt != 0 }
-        mark(queue[key].id, recipients: open.map { UInt32($0) }, in: queue[key].journal, .noResult, now, &effects)
+        mark(queue[key].id, recipients: open.map { UInt32($0) }, in: queue[key].journal, .noResult)
     }
 
     /// Marks and returns those messages of a journal just taken over whose clients may have got no `250`.
-    mutating func markUnanswered(
-        among keys: [MessageKey], in id: JournalID, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> [MessageKey] {
+    mutating func markUnanswered(among keys: [MessageKey], in id: JournalID) -> [MessageKey] {
         guard let held = journals[id], !held.producer.isUsed, !has(.unansweredUnlisted) else { return [] }
         // Reports and restored messages have no client that would submit them again under another id.
         let unanswered = keys.filter {
@@ -50,30 +45,30 @@ extension Node {
             if !unanswered.isEmpty { journals.withAnswered(in: id) { $0.observe(upTo: held.end) } }
             return []
         }
-        for key in unanswered { mark(queue[key].id, in: id, .noReply, now, &effects) }
-        if !unanswered.isEmpty { appendAnswered(upTo: held.end, to: id, now, &effects) }
+        for key in unanswered { mark(queue[key].id, in: id, .noReply) }
+        if !unanswered.isEmpty { appendAnswered(upTo: held.end, to: id) }
         return unanswered
     }
 
-    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID) {
         guard mayWrite(4), journals.unfinishedCount(in: id) > 0 else { return }
-        append(.answered(upTo: offset), to: id, then: .nothing, now, &effects)
+        append(.answered(upTo: offset), to: id, then: .nothing)
         journals.withAnswered(in: id) { $0.record(upTo: offset) }
     }
 
     /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
-    mutating func reviewDuplicates(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewDuplicates() {
         guard mayWrite(4), inbound.suspects.beginReview(at: now.instant) else { return }
         if let value = inbound.suspects.publish() { cluster.describe(Suspects.gossipKey, value) }
         guard state == .serving, !storage.disk.isLow else { return }
         let owned = journals.all.filter { isActive($0) && !journals.isScanned($0) }
         for id in owned {
             guard let end = journals.withAnswered(in: id, { $0.review() ? $0.end : nil }) else { continue }
-            appendAnswered(upTo: end, to: id, now, &effects)
+            appendAnswered(upTo: end, to: id)
         }
         let named = cluster.gossip.known.compactMap { says(Suspects.gossipKey, of: $0) }
         for (id, journal) in inbound.suspects.take(from: named, owned: Set(owned)) {
-            mark(id, in: journal, .twin, now, &effects)
+            mark(id, in: journal, .twin)
         }
     }
 }

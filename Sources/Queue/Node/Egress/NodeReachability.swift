@@ -10,7 +10,7 @@ internal import SMTP
 /// `EgressReport`. Each peer responds with its health record for the upstream, which says when it last reached that upstream.
 extension Node {
     /// Runs about once per heartbeat. Its cost depends on the number of journals, not of messages.
-    mutating func reviewEgress(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewEgress() {
         guard egress.beginReview(every: cluster.settings.pulseInterval / 2, at: now.instant) else { return }
         guard state == .serving else {
             // A drain releases every journal, and resuming reschedules their messages.
@@ -18,19 +18,19 @@ extension Node {
             return cluster.describe(EgressReport.key, EgressReport().encoded)
         }
         egress.dropReports(missingFrom: cluster.gossip)
-        retryStranded(now)
+        retryStranded()
         egress.updateFaults(router)
         egress.confirmFaults(by: egress.faulty == 0 ? [] : placement(at: now).candidates, router, now)
-        probeForPeers(now, &effects)
+        probeForPeers()
         let stranded = egress.strandedUpstreams(stalled: waits.stalled.upstreamsByJournal, queue)
-        if !has(.noEgressHandover) { reviewTransfers(stranded, now, &effects) }
+        if !has(.noEgressHandover) { reviewTransfers(stranded) }
         let report = EgressReport(
             requests: egress.requests(for: stranded.values.reduce(0, |), router, now), nominations: nominations)
         cluster.describe(EgressReport.key, report.encoded)
     }
 
     mutating func noteDenial(by lane: Int, _ reply: Reply, domain: String = "") {
-        egress.recordDenial(by: lane, reply, domain: domain, router, at: present.instant)
+        egress.recordDenial(by: lane, reply, domain: domain, router, at: now.instant)
     }
 
     // MARK: Stranded mail
@@ -64,13 +64,13 @@ extension Node {
 
     // MARK: Probing for peers
 
-    private mutating func probeForPeers(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func probeForPeers() {
         let live = cluster.live(at: now.instant)
         for lane in outbound.lanes.indices {
             let asked = live.compactMap { egress.request(of: $0, for: lane, router) }.first
             router.monitor.setWatched(asked != nil, lane)
             if let asked {
-                probe(lane, for: asked, now, &effects)
+                probe(lane, for: asked)
             } else {
                 egress.endProbes(of: lane, at: now.instant)
             }
@@ -78,16 +78,14 @@ extension Node {
     }
 
     /// Opens a connection, unless this node's own traffic shows whether the upstream works.
-    private mutating func probe(
-        _ lane: Int, for request: EgressReport.Request, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func probe(_ lane: Int, for request: EgressReport.Request) {
         let isDirect = outbound.lanes[lane].isDirect
         guard router.monitor.health[lane].isUsable,
             outbound.lanes[lane].pool.busy == 0, !isDirect || !request.domain.isEmpty,
             egress.beginProbe(of: lane, lastContact: router.monitor.health[lane].lastContact, at: now.instant)
         else { return }
         // The probe replaces an idle connection, so that repeated probes do not accumulate connections.
-        if let idle = outbound.lanes[lane].pool.idle.first { close(idle, now, &effects) }
-        if isDirect { probe(lane, at: request.domain, now, &effects) } else { open(lane, now, &effects) }
+        if let idle = outbound.lanes[lane].pool.idle.first { close(idle) }
+        if isDirect { probe(lane, at: request.domain) } else { open(lane) }
     }
 }

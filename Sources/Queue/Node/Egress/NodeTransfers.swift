@@ -17,7 +17,7 @@ extension Node {
     private static let maximumLag: UInt64 = 1 << 20
 
     /// - Parameter stranded: The faulty upstreams that each journal has mail for.
-    mutating func reviewTransfers(_ stranded: [JournalID: Router.Mask], _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewTransfers(_ stranded: [JournalID: Router.Mask]) {
         transfers.expireReleases(at: now.instant)
         for (id, transfer) in transfers.all {
             let isUseful =
@@ -26,23 +26,23 @@ extension Node {
             if !isUseful || !cluster.isConnected(transfer.successor) { cancelTransfer(id) }
         }
         for (id, upstreams) in stranded.sorted(by: { $0.key < $1.key }) where transfers.mayBegin(id) {
-            guard hasServedTenure(id, now), let successor = successor(for: id, upstreams, now) else { continue }
+            guard hasServedTenure(id), let successor = successor(for: id, upstreams) else { continue }
             transfers.begin(id, to: successor)
             let names = lanes(in: upstreams).map { outbound.lanes[$0].upstream.name }
-            effects.append(.note(.mailStranded(id, upstreams: names, successor: successor.node)))
+            turn.log(.mailStranded(id, upstreams: names, successor: successor.node))
         }
         // Releasing a journal drops all its messages from the index at once, so long journals go in separate turns.
         var released = 0
         for (id, transfer) in transfers.all {
             guard let since = transfer.pausedSince else {
-                prepare(id, for: transfer.successor, now, &effects)
+                prepare(id, for: transfer.successor)
                 continue
             }
             guard now.instant - since >= cluster.settings.pulseInterval * Node.nominationHeartbeats,
-                quiesce(id, pausedSince: since, now, &effects), released < QueueReview.perTurn
+                quiesce(id, pausedSince: since), released < QueueReview.perTurn
             else { continue }
             released += journals[id]?.retained ?? 0
-            release(id, to: transfer.successor, now, &effects)
+            release(id, to: transfer.successor)
         }
     }
 
@@ -52,14 +52,14 @@ extension Node {
 
     // MARK: Deciding
 
-    private func hasServedTenure(_ id: JournalID, _ now: Now) -> Bool {
+    private func hasServedTenure(_ id: JournalID) -> Bool {
         guard isActive(id), let wonAt = journals[id]?.wonAt else { return false }
         return transfers.hasServedTenure(
             id, ownedFor: now.instant - wonAt, heldJournals: id == journals.current ? journals.all.count : 0,
             hasUncertainMail: unfinished(in: id).contains { queue[$0].isUncertain })
     }
 
-    private func successor(for id: JournalID, _ upstreams: Router.Mask, _ now: Now) -> ReplicaID? {
+    private func successor(for id: JournalID, _ upstreams: Router.Mask) -> ReplicaID? {
         egress.successor(
             for: id, replicas: cluster.journals[id]?.replicas ?? [], strandedAt: lanes(in: upstreams),
             among: placement(at: now).candidates.filter { cluster.isConnected($0) },
@@ -74,10 +74,9 @@ extension Node {
     // MARK: Handing over
 
     /// Pauses the journal once it takes no new mail and the successor can claim it.
-    private mutating func prepare(_ id: JournalID, for successor: ReplicaID, _ now: Now, _ effects: inout [NodeEffect])
-    {
+    private mutating func prepare(_ id: JournalID, for successor: ReplicaID) {
         // With low disk space no next journal can be opened, but no mail is accepted either, so the current one may be paused.
-        if id == journals.current, !storage.disk.isLow { rollIfFull(now, &effects) }
+        if id == journals.current, !storage.disk.isLow { rollIfFull() }
         guard id != journals.current || storage.disk.isLow, let owner = cluster.journals[id]?.owner, owner.mayChange,
             owner.replicas.contains(successor), owner.acknowledged(by: successor) + Node.maximumLag >= owner.committed
         else { return }
@@ -88,9 +87,7 @@ extension Node {
     ///
     /// A connection whose packets are dropped ends only when it times out, after minutes. Its transaction is aborted if the final
     /// dot is unsent. Otherwise the message is uncertain already, and the successor waits for a late outcome.
-    private mutating func quiesce(
-        _ id: JournalID, pausedSince: Instant, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    private mutating func quiesce(_ id: JournalID, pausedSince: Instant) -> Bool {
         let isOverdue = now.instant - pausedSince >= Node.deadConnectionTimeout
         var isBusy = outbound.settling.values.contains { queue[$0.message].journal == id }
         var hanging: [(ConnectionID, transaction: UInt64)] = []
@@ -102,14 +99,14 @@ extension Node {
             if isDead { hanging.append((transaction.connection, key.number)) }
             isBusy = true
         }
-        for (connection, transaction) in hanging { abort(transaction, on: connection, now, &effects) }
+        for (connection, transaction) in hanging { abort(transaction, on: connection) }
         guard !isBusy, isActive(id), let held = journals[id] else { return false }
         return held.pending.isEmpty && held.openStreams == 0
     }
 
     /// Ends a transaction whose final dot is unsent, on a connection that does not respond.
-    mutating func abort(_ transaction: UInt64, on id: ConnectionID, _ now: Now, _ effects: inout [NodeEffect]) {
-        effects.append(.interrupt(id, transaction: transaction))
+    mutating func abort(_ transaction: UInt64, on id: ConnectionID) {
+        turn.emit(.interrupt(id, transaction: transaction))
         // The session would end a transaction pipelined behind another's final dot only after the reply to that dot. Ending it here
         // is safe, because the node never permits the final dot of a transaction that it has ended.
         guard let connection = outbound.connection(id), connection.current?.isDotSent == true,
@@ -117,17 +114,16 @@ extension Node {
         else { return }
         outbound.update(id) { ($0.next, $0.messageLimit) = (nil, 0) }
         next.isAhead = true
-        endStale(
-            next, connection.source, "the connection stopped responding before this transaction started", now, &effects)
+        endStale(next, connection.source, "the connection stopped responding before this transaction started")
     }
 
-    private mutating func release(_ id: JournalID, to successor: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func release(_ id: JournalID, to successor: ReplicaID) {
         // Older versions ignore nominations and would compete with the successor. Without `Release`, they wait out the lease.
         let older = cluster.otherNodes.filter { $0 != successor && !egress.hasReport(from: $0) }
         let nomination = nomination(of: successor, for: id)
         transfers.recordRelease(nomination, at: now.instant)
         apply(nomination)
-        carryOut(cluster.release(id, withoutTelling: older, at: now.instant), now, &effects)
+        carryOut(cluster.release(id, withoutTelling: older, at: now.instant))
     }
 
     var nominations: [EgressReport.Nomination] {
@@ -159,7 +155,7 @@ extension Node {
 
     /// Retries at once the recipients that were deferred because an upstream was faulty on the former owner. This applies whichever
     /// node won the claim, and even if the nomination arrives after the takeover.
-    mutating func retryStranded(_ now: Now) {
+    mutating func retryStranded() {
         let won = transfers.offers.values.filter {
             isActive($0.journal) && journals[$0.journal]?.isTakenOver == true
                 && journals.epoch(of: $0.journal) > $0.epoch

@@ -21,9 +21,7 @@ extension Node {
     }
 
     /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
-    mutating func weigh(
-        _ event: FeedbackEvent, on position: Int, of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func weigh(_ event: FeedbackEvent, on position: Int, of key: MessageKey) {
         guard !event.kind.isByRecipient, let lane = outbound.lanes.index(of: event.upstream),
             event.kind != .delivered || !router.monitor.outliers[lane].isEmpty
         else { return }
@@ -36,12 +34,12 @@ extension Node {
         }
         guard let cause = upstreamsFault(event) else { return }
         let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
-        let route = route(of: recipient, key, now)
+        let route = route(of: recipient, key)
         let ejected = router.monitor.blame(
             reported: failure, for: mail, names(of: key, UInt32(position), provider),
             recipient: recipient.address.senderKey(user: ""),
             alternatives: router.mask(route: route, isNullSender: false) & router.monitor.usable, at: now.instant)
-        if let ejected { noteEjection(ejected, after: failure, now, &effects) }
+        if let ejected { noteEjection(ejected, after: failure) }
     }
 
     private mutating func classify(_ event: FeedbackEvent) -> Classification? {
@@ -53,7 +51,7 @@ extension Node {
     }
 
     /// Updates reputation and suppressions from a report. `NodeResending.swift` applies the report to the message itself.
-    mutating func feedbackReceived(_ event: FeedbackEvent, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func feedbackReceived(_ event: FeedbackEvent) {
         guard let upstream = router.upstreams.firstIndex(where: { $0.name == event.upstream }) else { return }
         let domain = event.recipient.domainKey
         if let host = event.remoteHost { router.providers.learn(domain: domain, mxHost: host) }
@@ -68,11 +66,11 @@ extension Node {
         case .delivered:
             router.monitor.record(.confirmed(mail), of: upstream, at: now.instant)
         case .unsubscribed: break
-        case .bounced where event.cause?.isRemembered == true: adoptSuppression(event, now, &effects)
+        case .bounced where event.cause?.isRemembered == true: adoptSuppression(event)
         case .deferred, .bounced:
             let found = classify(event)
             if event.kind == .bounced, event.cause?.mayBeHard != false {
-                judgeAddress(event, found, provider, now, &effects)
+                judgeAddress(event, found, provider)
             }
             let cause = FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, found)
             if event.kind == .bounced, let cause {
@@ -90,16 +88,13 @@ extension Node {
             if !event.endsListMail {
                 suppress(
                     event.recipient, cause: .complaint, reason: "the recipient complained\(words)",
-                    upstream: event.upstream, user: event.user, now, &effects)
+                    upstream: event.upstream, user: event.user)
             }
-            countReport(event, provider, now, &effects)
+            countReport(event, provider)
         }
     }
 
-    private mutating func judgeAddress(
-        _ event: FeedbackEvent, _ found: Classification?, _ provider: ProviderID, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    private mutating func judgeAddress(_ event: FeedbackEvent, _ found: Classification?, _ provider: ProviderID) {
         let isConfirmed =
             event.cause == .address && !event.isExpiry && found?.allowsHardBounce(status: event.enhanced) != false
         if isConfirmed || found?.replyClass == .badRecipient {
@@ -107,15 +102,15 @@ extension Node {
             let submitted = event.message?.ulid.time ?? WallTime(milliseconds: 0)
             confirmUnknownUser(
                 event.recipient, event.smtpReply, provider, upstream: event.upstream, user: event.user,
-                submitted: submitted, isConfirmed: isConfirmed, now, &effects)
+                submitted: submitted, isConfirmed: isConfirmed)
         }
         if isConfirmed || [.badRecipient, .badDomain].contains(found?.replyClass) {
-            countReport(event, provider, isDomainDead: found?.replyClass == .badDomain, now, &effects)
+            countReport(event, provider, isDomainDead: found?.replyClass == .badDomain)
         }
     }
 
     /// Applies what one provider remembers to all upstreams. Nothing new has happened, so it counts against nobody.
-    private mutating func adoptSuppression(_ event: FeedbackEvent, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func adoptSuppression(_ event: FeedbackEvent) {
         let isComplaint = event.cause == .earlierComplaint
         guard !event.endsListMail,
             isComplaint || event.cause == .earlierBounce && configuration.suppressions.hardBounces
@@ -123,6 +118,6 @@ extension Node {
         suppress(
             event.recipient, cause: isComplaint ? .complaint : .bounce,
             reason: "on the suppression list of \(event.upstream): \(event.reply)", upstream: event.upstream,
-            user: event.user, now, &effects)
+            user: event.user)
     }
 }

@@ -13,7 +13,7 @@ extension Node {
     var queuedCount: Int { queue.count - kept.messages }
 
     /// Marks delivered recipients as kept, if their upstream reports delivery results and another upstream could resend them.
-    mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey, _ now: Now) {
+    mutating func keepDelivered(_ outcome: inout OutcomeRecord, of key: MessageKey) {
         // A bounce is not kept, because erasure could not find the addresses that it quotes.
         guard configuration.keep.duration != nil, mayWrite(3), queue[key].reversePath != nil, outcome.attempt > 0,
             let lane = outbound.lanes.index(of: outcome.upstream), outbound.lanes[lane].upstream.isConfirmed
@@ -21,7 +21,7 @@ extension Node {
         for index in outcome.results.indices where outcome.results[index].status == .delivered {
             let position = Int(outcome.results[index].recipient)
             queue[key].recipients[position].upstream = outcome.upstream
-            guard hasOtherUpstream(for: position, of: key, now) else { continue }
+            guard hasOtherUpstream(for: position, of: key) else { continue }
             outcome.results[index].isKept = true
             keep(position, of: key, for: outcome.upstream, since: outcome.time)
         }
@@ -32,7 +32,7 @@ extension Node {
     mutating func keep(_ position: Int, of key: MessageKey, for upstream: String, since time: WallTime) {
         guard queue[key].recipients[position].keptSince == nil else { return }
         let period = keepingPeriod(position, of: key, for: upstream)
-        kept.keep(position, of: key, in: &queue, for: period, since: time, at: present.instant)
+        kept.keep(position, of: key, in: &queue, for: period, since: time, at: now.instant)
     }
 
     /// How long the recipient is kept unless the operator has set `keepFor`.
@@ -40,7 +40,7 @@ extension Node {
         let retries = outbound.lanes.index(of: upstream).flatMap {
             outbound.lanes[$0].upstream.feedback?.form.retryPeriod
         }
-        let route = route(of: queue[key].recipients[position], key, present)
+        let route = route(of: queue[key].recipients[position], key)
         let lifetime = waits.lifetimes.lifetime(of: queue[key], route: router.lifetime(route: route))
         return min(retries.map { $0 + Node.reportMargin } ?? KeepSettings.defaultDuration, lifetime)
     }
@@ -63,7 +63,7 @@ extension Node {
             case .resend(_, let upstream):
                 kept.stopKeeping(position, of: key, in: &queue)
                 setOnlyKept(false, key)
-                queue[key].requeue(position, command, after: upstream, present)
+                queue[key].requeue(position, command, after: upstream, now)
             default: kept.stopKeeping(position, of: key, in: &queue)
             }
         }
@@ -74,7 +74,7 @@ extension Node {
     /// Appends a frame that changes the state of kept recipients, and applies it to the index without waiting for the commit.
     mutating func appendToKept(
         _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.ownName,
-        reason: String, _ asker: Asker? = nil, _ now: Now, _ effects: inout [NodeEffect]
+        reason: String, _ asker: Asker? = nil
     ) {
         let command = CommandRecord(
             message: queue[key].id, recipients: positions.prefix(RecipientPolicy.maximumRecipients).map { UInt32($0) },
@@ -83,28 +83,26 @@ extension Node {
         let record = frame(command)
         applyToKept(record, command, key)
         queue[key].uncommitted += 1
-        append(record, to: queue[key].journal, then: .kept(key, record, asker), now, &effects)
+        append(record, to: queue[key].journal, then: .kept(key, record, asker))
     }
 
     func mayChangeKeptMail(in journal: JournalID) -> Bool {
         state == .serving && isActive(journal) && !journals.isScanned(journal)
     }
 
-    mutating func reviewKeptMail(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewKeptMail() {
         guard outbound.hasFeedback || kept.nextReview != nil, now.instant >= kept.nextReview ?? now.instant else {
             return
         }
-        watchConfirmations(now, &effects)
+        watchConfirmations()
         var budget = Node.discardsPerTurn
         for journal in kept.journals where mayChangeKeptMail(in: journal) {
-            discardOldest(in: journal, &budget, now, &effects)
+            discardOldest(in: journal, &budget)
         }
         kept.scheduleReview(hasFeedback: outbound.hasFeedback, hasMoreToDiscard: budget == 0, at: now.instant)
     }
 
-    private mutating func discardOldest(
-        in journal: JournalID, _ budget: inout Int, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func discardOldest(in journal: JournalID, _ budget: inout Int) {
         let isDiskShort = isShortOfSpace(for: journal)
         while budget > 0 {
             let isPressed = isDiskShort || exceedsKeptBudget(journal)
@@ -114,19 +112,17 @@ extension Node {
             else { return }
             budget -= 1
             guard queue.has(entry) else { continue }
-            if !isPressed, wasRecentlySilent(on: queue[entry.key].recipients[entry.recipient], within: period, now) {
+            if !isPressed, wasRecentlySilent(on: queue[entry.key].recipients[entry.recipient], within: period) {
                 kept.renew(entry, in: journal, for: period, at: now.wall)
                 continue
             }
             if isPressed { statistics.counters.keptDropped += 1 }
             appendToKept(
-                Record.discard, [entry.recipient], of: entry.key, reason: isPressed ? "no room" : "time limit", nil,
-                now,
-                &effects)
+                Record.discard, [entry.recipient], of: entry.key, reason: isPressed ? "no room" : "time limit", nil)
         }
     }
 
-    private func wasRecentlySilent(on recipient: Recipient, within period: Duration, _ now: Now) -> Bool {
+    private func wasRecentlySilent(on recipient: Recipient, within period: Duration) -> Bool {
         guard configuration.keep.duration != nil, let lane = outbound.lanes.index(of: recipient.upstream),
             let silence = router.monitor.confirmations[lane].state.silence,
             silence.concerns(domain: recipient.address.destinationKey)
@@ -164,11 +160,11 @@ extension Node {
         return (found, end)
     }
 
-    mutating func eraseKept(_ id: MessageID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func eraseKept(_ id: MessageID) {
         guard let key = queue.key(of: id), queue[key].keptCount > 0, mayChangeKeptMail(in: queue[key].journal) else {
             return
         }
         let positions = queue[key].recipients.indices.filter { queue[key].recipients[$0].keptSince != nil }
-        appendToKept(Record.discard, positions, of: key, reason: "erased", nil, now, &effects)
+        appendToKept(Record.discard, positions, of: key, reason: "erased", nil)
     }
 }

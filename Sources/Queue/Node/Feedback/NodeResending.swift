@@ -66,8 +66,8 @@ extension Node {
         return claim.journal.flatMap { journals.contains($0) ? $0 : nil }
     }
 
-    mutating func decide(_ claim: DeliveryClaim, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]) {
-        func respond(_ answer: CommandAnswer) { effects.append(.commandAnswer(ticket, answer)) }
+    mutating func decide(_ claim: DeliveryClaim, _ ticket: Ticket) {
+        func respond(_ answer: CommandAnswer) { turn.emit(.commandAnswer(ticket, answer)) }
         guard let journal = journal(deciding: claim) else {
             let isUnsure = claim.journal.map(journals.isScanned) ?? journals.all.contains(where: journals.isScanned)
             return respond(isUnsure ? .tryAgain : .notFound)
@@ -84,114 +84,104 @@ extension Node {
             var isUndecided = queue[key].uncommitted > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
             let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && !event.kind.isByRecipient
-            if isSuperseded, !isUndecided, withdrawResend(for: claim, key, ticket, now, &effects) { return }
+            if isSuperseded, !isUndecided, withdrawResend(for: claim, key, ticket) { return }
             return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
         let deferral = event.kind == .deferred ? deferral(event, after: recipient.lastDeferral) : nil
         if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
         if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
-        if claim.mayResend { weigh(event, on: position, of: key, now, &effects) }
+        if claim.mayResend { weigh(event, on: position, of: key) }
         let stands = Asker(ticket: ticket, answer: .sent)
         switch event.kind {
         case .deferred:
-            appendToKept(
-                Record.deferral, [position], of: key, reason: (deferral ?? .deferred).rawValue, stands, now, &effects)
-        case .bounced where claim.mayResend && deservesResend(event) && mayResend(position, of: key, now):
+            appendToKept(Record.deferral, [position], of: key, reason: (deferral ?? .deferred).rawValue, stands)
+        case .bounced where claim.mayResend && deservesResend(event) && mayResend(position, of: key):
             appendToKept(
                 { .resend($0, upstream: event.upstream) }, [position], of: key, reason: event.reply,
-                Asker(ticket: ticket, answer: .done), now, &effects)
+                Asker(ticket: ticket, answer: .done))
         case .bounced, .delivered, .complained, .unsubscribed:
-            appendToKept(Record.discard, [position], of: key, reason: event.kind.rawValue, stands, now, &effects)
+            appendToKept(Record.discard, [position], of: key, reason: event.kind.rawValue, stands)
         }
     }
 
     /// Cancels a waiting resend when the first upstream confirms the delivery late. Returns false if the resend has begun.
-    private mutating func withdrawResend(
-        for claim: DeliveryClaim, _ key: MessageKey, _ ticket: Ticket, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    private mutating func withdrawResend(for claim: DeliveryClaim, _ key: MessageKey, _ ticket: Ticket) -> Bool {
         let state = queue[key].recipients.state(claim.recipient)
         guard claim.event.kind == .delivered, claim.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
             !outbound.isSettlingLate(key)
         else { return false }
-        if case .busy(let job) = state, !withdrawWhole(job, of: key, now) { return false }
+        if case .busy(let job) = state, !withdrawWhole(job, of: key) { return false }
         waits.leaveParked([claim.recipient], of: key, in: &queue, now)
         let settlement = Settlement(
             message: key, upstream: claim.event.upstream,
             verdicts: [(UInt32(claim.recipient), .delivered(Reply(250, 2, 0, 0, "Confirmed before it was resent")))],
             asker: Asker(ticket: ticket, answer: .sent))
-        write(settlement, original: [], now, &effects)
+        write(settlement, original: [])
         return true
     }
 
     /// `baton queue resend`.
-    mutating func resend(
-        _ key: MessageKey, _ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func resend(_ key: MessageKey, _ ticket: Ticket, _ command: Command) {
         guard mayChangeKeptMail(in: queue[key].journal) else {
-            return effects.append(.commandAnswer(ticket, .tryAgain))
+            return turn.emit(.commandAnswer(ticket, .tryAgain))
         }
         var byUpstream: [String: [Int]] = [:]
         for position in queue[key].recipients.indices
         where queue[key].recipients[position].isUnconfirmed && command.recipients?.contains(position) != false
-            && mayResend(position, of: key, now)
+            && mayResend(position, of: key)
         {
             byUpstream[queue[key].recipients[position].upstream, default: []].append(position)
         }
-        guard let last = byUpstream.keys.max() else { return effects.append(.commandAnswer(ticket, .nothingToDo)) }
+        guard let last = byUpstream.keys.max() else { return turn.emit(.commandAnswer(ticket, .nothingToDo)) }
         for (upstream, positions) in byUpstream.sorted(by: { $0.key < $1.key }) {
             appendToKept(
                 { .resend($0, upstream: upstream) }, positions, of: key, by: command.by,
                 reason: command.reason.isEmpty ? "delivery was not confirmed" : command.reason,
-                upstream == last ? Asker(ticket: ticket, answer: .done) : nil, now, &effects)
+                upstream == last ? Asker(ticket: ticket, answer: .done) : nil)
         }
     }
 
     /// Discards the kept copy, so that it is never resent. Returns false unless the command selects only kept recipients.
-    mutating func cancelKept(
-        _ key: MessageKey, _ ticket: Ticket, _ command: Command, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    mutating func cancelKept(_ key: MessageKey, _ ticket: Ticket, _ command: Command) -> Bool {
         let positions = queue[key].recipients.indices.filter {
             command.recipients?.contains($0) == true && queue[key].recipients[$0].keptSince != nil
         }
         guard !positions.isEmpty, positions.count == command.recipients?.count else { return false }
         guard mayChangeKeptMail(in: queue[key].journal) else {
-            effects.append(.commandAnswer(ticket, .tryAgain))
+            turn.emit(.commandAnswer(ticket, .tryAgain))
             return true
         }
         appendToKept(
             Record.discard, positions, of: key, by: command.by, reason: "cancelled",
-            Asker(ticket: ticket, answer: .done), now, &effects)
+            Asker(ticket: ticket, answer: .done))
         return true
     }
 
-    mutating func keptCommitted(
-        _ key: MessageKey, _ record: Record, _ asker: Asker?, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ asker: Asker?) {
         queue[key].uncommitted -= 1
-        if let asker { effects.append(.commandAnswer(asker.ticket, asker.answer)) }
+        if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
         if case .resend(let command, let upstream) = record {
             statistics.counters.resent += UInt64(command.recipients.count)
             for position in command.recipients {
-                effects.append(
-                    .note(.resent(command, to: queue[key].recipients[Int(position)].address, upstream: upstream)))
+                turn.log(.resent(command, to: queue[key].recipients[Int(position)].address, upstream: upstream))
             }
             queue.scheduleAfterJob(key, at: now.instant)
         }
-        removeIfFinished(key, now, &effects)
+        removeIfFinished(key)
     }
 
     // MARK: Routes
 
-    private mutating func mayResend(_ position: Int, of key: MessageKey, _ now: Now) -> Bool {
-        let route = route(of: queue[key].recipients[position], key, now)
-        return hasOtherUpstream(for: position, of: key, now)
+    private mutating func mayResend(_ position: Int, of key: MessageKey) -> Bool {
+        let route = route(of: queue[key].recipients[position], key)
+        return hasOtherUpstream(for: position, of: key)
             && !waits.lifetimes.isOver(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
     }
 
     /// Whether the recipient's route has an upstream that has not yet accepted this message for the recipient.
-    mutating func hasOtherUpstream(for position: Int, of key: MessageKey, _ now: Now) -> Bool {
+    mutating func hasOtherUpstream(for position: Int, of key: MessageKey) -> Bool {
         let recipient = queue[key].recipients[position]
-        let route = route(of: recipient, key, now)
+        let route = route(of: recipient, key)
         return router.mask(route: route, isNullSender: false) & ~outbound.lanes.mask(
             of: recipient.failedUpstreams + [recipient.upstream]) != 0
     }

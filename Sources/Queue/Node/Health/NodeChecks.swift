@@ -66,7 +66,7 @@ extension Node {
         }
     }
 
-    mutating func sampleSender(of settlement: Settlement, _ now: Now) {
+    mutating func sampleSender(of settlement: Settlement) {
         guard case .delivered = settlement.verdicts.first?.verdict, let job = settlement.job,
             let sender = queue[settlement.message].reversePath, let lane = outbound.lanes.index(of: settlement.upstream)
         else { return }

@@ -22,7 +22,7 @@ extension Node {
         let open = route & router.monitor.usable & ~upstreamsWithoutQuota(for: job, isNullSender: false)
         let drains = outbound.lanes.indices.contains {
             open.has(upstream: $0) && router.cost.overBudget(upstream: $0) == nil
-                && !isThrottled(queue[queue.jobs[job].message].senderKey, at: $0, present.instant)
+                && !isThrottled(queue[queue.jobs[job].message].senderKey, at: $0, now.instant)
         }
         return drains ? .rate : .unexpected
     }
@@ -49,9 +49,7 @@ extension Node {
         flow.update(sender, at: now.instant, change)
     }
 
-    mutating func countDeparture(
-        of position: Int, in key: MessageKey, by lane: Int?, _ facts: DeliveryFacts, _ now: Now
-    ) {
+    mutating func countDeparture(of position: Int, in key: MessageKey, by lane: Int?, _ facts: DeliveryFacts) {
         flow.departed(at: now)
         let start = queue[key].start
         guard now.wall - start > timeToLeave,
@@ -67,7 +65,7 @@ extension Node {
         countFlow(of: key, now) { if isExcused { $0.inTime += 1 } else { $0.late += 1 } }
     }
 
-    mutating func countRejection(of key: MessageKey, _ reason: FlowCounts.Reason, _ now: Now) {
+    mutating func countRejection(of key: MessageKey, _ reason: FlowCounts.Reason) {
         flow.rejected()
         countFlow(of: key, now) {
             $0.rejected += 1
@@ -77,7 +75,7 @@ extension Node {
 
     /// Notes a recipient's failure. Returns the reason if its message counts as rejected.
     mutating func noteFailure(
-        _ result: Journal.RecipientResult, _ meaning: Classification, of key: MessageKey, at lane: Int?, _ now: Now
+        _ result: Journal.RecipientResult, _ meaning: Classification, of key: MessageKey, at lane: Int?
     ) -> FlowCounts.Reason? {
         let isRecipientsFault = meaning.against == .recipient || meaning.against == .domain
         if result.status == .deferred, isRecipientsFault || result.smtpReply.hasRecipientStatus {

@@ -15,13 +15,13 @@ struct SeenPeers: Sendable {
     }
 
     /// Logs the changes, and returns whether there were any.
-    mutating func update(live: Set<ReplicaID>, _ effects: inout [NodeEffect]) -> Bool {
+    mutating func update(live: Set<ReplicaID>, _ turn: inout Turn) -> Bool {
         guard live != alive else { return false }
         for peer in live.subtracting(alive).sorted() {
             dead.remove(peer)
-            effects.append(.note(.peerUp(peer)))
+            turn.log(.peerUp(peer))
         }
-        for peer in alive.subtracting(live).sorted() { effects.append(.note(.peerDown(peer, isProved: false))) }
+        for peer in alive.subtracting(live).sorted() { turn.log(.peerDown(peer, isProved: false)) }
         alive = live
         return true
     }
@@ -30,40 +30,43 @@ struct SeenPeers: Sendable {
 /// Connects the queue to the replication core (`ClusterNode`): ownership changes, retirement and peers.
 extension Node {
     /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the host.
-    mutating func run(_ event: ClusterEvent, _ now: Now, _ effects: inout [NodeEffect]) {
-        if !journals.unwritten.isEmpty { writeAppended(now, &effects) }
-        carryOut(cluster.handle(event, at: now.instant), now, &effects)
+    mutating func run(_ event: ClusterEvent) {
+        if !journals.unwritten.isEmpty { writeAppended() }
+        carryOut(cluster.handle(event, at: now.instant))
     }
 
-    mutating func carryOut(_ clusterEffects: [ClusterEffect], _ now: Now, _ effects: inout [NodeEffect]) {
-        for effect in clusterEffects { carryOut(effect, now, &effects) }
+    mutating func carryOut(_ clusterEffects: [ClusterEffect]) {
+        for effect in clusterEffects { carryOut(effect) }
     }
 
-    private mutating func carryOut(_ effect: ClusterEffect, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func carryOut(_ effect: ClusterEffect) {
         switch effect {
-        case .request(let request): effects.append(.cluster(request))
-        case .won(let journal, let epoch, _, let predecessor): won(journal, epoch, predecessor, now, &effects)
-        case .committed(let journal, _, let offset): committed(journal, upTo: offset, now, &effects)
-        case .lost(let journal, let epoch, let reason): lost(journal, epoch, reason, now, &effects)
-        case .replicated(let journal, _, let bytes, let frames): replicated(journal, bytes, frames, now, &effects)
-        case .unwound(let journal, let end): scanAgain(journal, upTo: end, now, &effects)
-        case .retired(let journal): retired(journal, &effects)
-        case .lateOutcome(let outcome): lateOutcomeReceived(outcome, now, &effects)
-        case .died(let peer): died(peer, now, &effects)
+        case .request(let request): turn.emit(.cluster(request))
+        case .won(let journal, let epoch, _, let predecessor): won(journal, epoch, predecessor)
+        case .committed(let journal, _, let offset): committed(journal, upTo: offset)
+        case .lost(let journal, let epoch, let reason): lost(journal, epoch, reason)
+        case .replicated(let journal, _, let bytes, let frames): replicated(journal, bytes, frames)
+        case .unwound(let journal, let end): scanAgain(journal, upTo: end)
+        case .retired(let journal): retired(journal)
+        case .lateOutcome(let outcome): lateOutcomeReceived(outcome)
+        case .died(let peer): died(peer)
         case .reverted(let witness):
             cluster.dateRevert(now.wall)
             storage.damage.revertedAt = now.instant
-            effects.append(.note(.diskReverted(witness: witness)))
-        case .asked(let peer, let ask): effects.append(.asked(peer, ask))
-        case .answered(let peer, let answer): effects.append(.answered(peer, answer))
+            turn.log(.diskReverted(witness: witness))
+        case .asked(let peer, let ask): turn.emit(.asked(peer, ask))
+        case .answered(let peer, let answer): turn.emit(.answered(peer, answer))
         }
     }
 
     /// Flushes the frames appended in this turn, in one message to each replica.
-    package mutating func endTurn(at now: Now, into effects: inout [NodeEffect]) {
+    package mutating func endTurn(at time: Now, into effects: inout [NodeEffect]) {
         guard journals.hasWritten || !journals.unwritten.isEmpty else { return }
+        turn.advance(to: time)
+        turn.exchange(&effects)
+        defer { turn.exchange(&effects) }
         outbound.reports.endTurn()
-        run(.flush, now, &effects)
+        run(.flush)
         journals.hasWritten = false
     }
 
@@ -72,9 +75,7 @@ extension Node {
     /// Whether this node owns the journal, the first frame of its epoch is committed, and `retire` is not appended.
     func isActive(_ id: JournalID) -> Bool { cluster.phase(of: id) == .active }
 
-    private mutating func won(
-        _ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func won(_ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor) {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         guard let replica = cluster.journals[id] else { return }
         journals[id]?.role = .owner
@@ -83,52 +84,48 @@ extension Node {
         journals[id]?.applied = 0
         // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
         journals[id]?.events.resetBarrier()
-        journals[id]?.wonAt = now.instant
+        journals[id]?.wonAt = turn.now.instant
         journals[id]?.predecessor = predecessor
         if replica.copy.isEmpty {
             journals[id]?.accepter = inbound.accepts.number(of: configuration.replica)
             let open = OpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
-            append(.open(open), to: id, then: .opened, now, &effects)
+            append(.open(open), to: id, then: .opened)
         } else {
             // Only the first owner's commits answered clients.
             if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.settled) }
             // A takeover seals the journal.
             journals[id]?.isSealed = true
             if let set = replica.owner?.replicas, set != replica.replicas {
-                append(.replicas(set), to: id, then: .nothing, now, &effects)
+                append(.replicas(set), to: id, then: .nothing)
             }
-            append(
-                .takeover(TakeoverRecord(owner: configuration.replica, time: now.wall)), to: id, then: .tookOver, now,
-                &effects)
+            append(.takeover(TakeoverRecord(owner: configuration.replica, time: now.wall)), to: id, then: .tookOver)
         }
     }
 
     /// Handles the loss of a journal: rejects its uncommitted submissions, stops its transactions, and rebuilds its
     /// index from the copy.
-    private mutating func lost(
-        _ id: JournalID, _ epoch: UInt64, _ reason: LossReason, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func lost(_ id: JournalID, _ epoch: UInt64, _ reason: LossReason) {
         guard journals.isOwned(id), journals[id]?.epoch == epoch else { return }
         if reason == .released {
-            effects.append(.note(.handedOver(id, epoch: epoch)))
+            turn.log(.handedOver(id, epoch: epoch))
         } else if reason != .buried {
-            effects.append(.note(.ownershipLost(id, epoch: epoch, reason)))
+            turn.log(.ownershipLost(id, epoch: epoch, reason))
         }
         let isTransferred = transfers.end(id) != nil && reason == .released
         // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
             inbound.accepts.doubt(configuration.replica)
-            if reason != .released { reportLastAccepts(in: id, now, &effects) }
+            if reason != .released { reportLastAccepts(in: id) }
         }
         // Discard the frames that never reached the core. They exist on no disk.
         if let unwritten = journals.takeUnwritten(of: id) { journals[id]?.end = unwritten.start }
         journals[id]?.unwritten = []
-        for stream in inbound.arrivals.end(in: id) { effects.append(.streamLost(stream)) }
-        while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch, now, &effects) }
+        for stream in inbound.arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
+        while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch) }
         _ = journals[id]?.ends.drain()
-        orphanTransactions(of: id, epoch, now, &effects)
+        orphanTransactions(of: id, epoch)
         journals[id]?.role = .replica
         journals[id]?.openStreams = 0
         journals[id]?.reclaimedFrom = nil
@@ -137,46 +134,44 @@ extension Node {
             checkReplicaSpace()
         }
         if journals.upcoming == id { journals.dropUpcoming() }
-        if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end, now, &effects) }
-        moveOn(now, &effects)
+        if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
+        moveOn()
     }
 
     /// Cancels an action whose commit this node will not see, and responds to whoever waits for it.
-    private mutating func void(
-        _ pending: Pending, in id: JournalID, _ epoch: UInt64, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func void(_ pending: Pending, in id: JournalID, _ epoch: UInt64) {
         switch pending {
         case .accepted(let key, _, _):
             guard queue.contains(key), let ticket = queue[key].ticket.take() else { return }
-            if has(.acceptWhenLost) { return effects.append(.answer(ticket, .queued(queue[key].id))) }
+            if has(.acceptWhenLost) { return turn.emit(.answer(ticket, .queued(queue[key].id))) }
             let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough cluster nodes, send it again")
-            effects.append(.answer(ticket, .refused(reply)))
+            turn.emit(.answer(ticket, .refused(reply)))
             let message = queue[key].id
             journals[id]?.refused.insert(message)
         case .outcome(_, let record, _, _, let asker):
-            sendLateOutcomes(record, in: id, epoch, now, &effects)
-            if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
+            sendLateOutcomes(record, in: id, epoch)
+            if let asker { turn.emit(.commandAnswer(asker.ticket, .undecided)) }
         case .command(_, _, _, let asker), .kept(_, _, let asker):
-            if let asker { effects.append(.commandAnswer(asker.ticket, .undecided)) }
-        case .cursor(let ticket): effects.append(.recorded(ticket, refused: "The journal has changed its owner"))
+            if let asker { turn.emit(.commandAnswer(asker.ticket, .undecided)) }
+        case .cursor(let ticket): turn.emit(.recorded(ticket, refused: "The journal has changed its owner"))
         case .opened, .tookOver, .piece, .attempt, .nothing: break
         }
     }
 
-    private mutating func retired(_ id: JournalID, _ effects: inout [NodeEffect]) {
+    private mutating func retired(_ id: JournalID) {
         forgetMessages(of: id)
         // A copy without the `retire` frame may have had accepts that were never committed.
         if journals[id]?.hasRetire == false { inbound.accepts.cut(id, to: 0) }
         journals[id] = nil
         transfers.forget(id)
         inbound.suspects.removeTwins(in: id)
-        effects.append(.note(.retired(id)))
+        turn.log(.retired(id))
     }
 
     // MARK: Peers
 
-    private mutating func died(_ peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]) {
-        if peers.recordDeath(of: peer) { effects.append(.note(.peerDown(peer, isProved: true))) }
+    private mutating func died(_ peer: ReplicaID) {
+        if peers.recordDeath(of: peer) { turn.log(.peerDown(peer, isProved: true)) }
         // A dead process sends no late outcomes, so stop waiting for them.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
             journals[id]?.predecessor = .gone
@@ -185,16 +180,16 @@ extension Node {
                 for position in queue.undecided(key) {
                     queue[key].recipients[position].state = .waiting(until: now.instant)
                 }
-                if state == .serving { beginTry(key, now, &effects) }
+                if state == .serving { beginTry(key) }
             }
         }
     }
 
     /// Updates the set of live peers from gossip, and logs the changes.
-    mutating func watchPeers(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func watchPeers() {
         // A former disk of this node is not a peer.
         let live = Set(cluster.live(at: now.instant).filter { $0.node != configuration.replica.node })
-        if peers.update(live: live, &effects) { countMembers() }
+        if peers.update(live: live, &turn) { countMembers() }
     }
 
     /// The nodes that gossip reports alive, including this one.

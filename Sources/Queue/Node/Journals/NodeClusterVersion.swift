@@ -23,34 +23,32 @@ extension Node {
 
     /// `baton cluster finalize`: requires every node to have announced support for the version, including nodes that are down but
     /// not forgotten. `reason` records who asked for it, and why.
-    mutating func finalize(
-        _ ticket: Ticket, _ version: UInt32, reason: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
-        guard version > shared.versions.active else { return effects.append(.recorded(ticket, refused: nil)) }
+    mutating func finalize(_ ticket: Ticket, _ version: UInt32, reason: [UInt8]) {
+        guard version > shared.versions.active else { return turn.emit(.recorded(ticket, refused: nil)) }
         guard shared.versions.readable.contains(version) else {
             let refused =
                 "\(configuration.replica.node) supports versions \(shared.versions.announced): upgrade it first"
-            return effects.append(.recorded(ticket, refused: refused))
+            return turn.emit(.recorded(ticket, refused: refused))
         }
-        for (node, announced) in currentDisks(now).mapValues({ announced(by: $0) }).sorted(by: { $0.key < $1.key })
+        for (node, announced) in currentDisks().mapValues({ announced(by: $0) }).sorted(by: { $0.key < $1.key })
         where announced?.upperBound ?? 0 < version {
             let speaks =
                 announced.map { "supports versions \($0.lowerBound)-\($0.upperBound)" }
                 ?? "has not reported which versions it supports"
             let refused = "\(node) \(speaks): upgrade it first, or remove it: baton node forget \(node)"
-            return effects.append(.recorded(ticket, refused: refused))
+            return turn.emit(.recorded(ticket, refused: refused))
         }
         guard version < 4 || !isInMinority else {
             let refused =
                 "version 4 would stop mail, because it needs a majority of all nodes: start those that are down, "
                 + "or remove them with baton node forget"
-            return effects.append(.recorded(ticket, refused: refused))
+            return turn.emit(.recorded(ticket, refused: refused))
         }
-        record(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "", now, &effects)
+        record(ticket, [RecordWrite(key: RecordKey.version(version), value: reason)], by: "")
     }
 
     /// The current disk of every other node that was not forgotten.
-    private func currentDisks(_ now: Now) -> [String: ReplicaID] {
+    private func currentDisks() -> [String: ReplicaID] {
         let known = cluster.gossip.known.filter { shared.records.value(RecordKey.forgotten($0), at: now.wall) == nil }
         var disks: [String: ReplicaID] = [:]
         for disk in known + cluster.otherNodes where disk.node != configuration.replica.node { disks[disk.node] = disk }
@@ -75,9 +73,9 @@ extension Node {
     // MARK: New clusters
 
     /// The version that a new cluster chooses without an operator; nil until all its configured nodes have met.
-    private func versionOfNewCluster(_ now: Now) -> UInt32? {
+    private func versionOfNewCluster() -> UInt32? {
         guard isNewCluster else { return nil }
-        let others = currentDisks(now).values
+        let others = currentDisks().values
         guard others.count + 1 >= max(configuration.listedNodes, configuration.replicas),
             others.allSatisfy({ says(Node.newClusterKey, of: $0) == [1] })
         else { return nil }
@@ -85,7 +83,7 @@ extension Node {
     }
 
     /// Records on disk that this node has met an existing cluster, so that replacing every machine does not make it look new.
-    private mutating func noticeExistingCluster(_ effects: inout [NodeEffect]) {
+    private mutating func noticeExistingCluster() {
         guard isNewCluster else { return }
         // Every release gossips `state`, and `newClusterKey` arrives first. So `state` without that key means an existing cluster.
         let isExisting = cluster.gossip.known.contains {
@@ -94,17 +92,17 @@ extension Node {
         guard isExisting else { return }
         shared.versions.isNewCluster = false
         announceVersions()
-        effects.append(.cluster(.disk(.markDisk(version: max(shared.versions.marked, shared.versionChange.marking)))))
+        turn.emit(.cluster(.disk(.markDisk(version: max(shared.versions.marked, shared.versionChange.marking)))))
     }
 
     // MARK: Adopting a version
 
     /// Finalizes `VersionGate.automatic` once every member is up, and has announced that its disk allows it.
-    private mutating func finalizeAutomatically(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func finalizeAutomatically() {
         guard shared.versions.wantsAutomaticVersion, storage.recovery.isOver,
-            finalizedVersion(now) < VersionGate.automatic
+            finalizedVersion() < VersionGate.automatic
         else { return }
-        let others = currentDisks(now).values
+        let others = currentDisks().values
         // To a node that has just started, gossip about a dead peer is news, which makes that peer seem alive.
         let live = cluster.live(at: now.instant).filter { cluster.isConnected($0) }
         guard others.count + 1 >= max(configuration.listedNodes, configuration.replicas),
@@ -112,19 +110,19 @@ extension Node {
         else { return }
         let write = RecordWrite(key: RecordKey.version(VersionGate.automatic), value: Array(Node.ownName.utf8))
         // If the records are full, status reports `records-full`.
-        if (try? shared.records.set([write], at: now.wall)) != nil { recordsChanged(now, &effects) }
+        if (try? shared.records.set([write], at: now.wall)) != nil { recordsChanged() }
     }
 
     /// Takes the next step towards a finalized version: marks the disk, or activates the version. Called on each heartbeat, and
     /// when the cluster records, the disk's mark or a peer's version change.
-    mutating func followVersion(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func followVersion() {
         guard shared.versions.active < shared.versions.readable.upperBound else { return }
-        noticeExistingCluster(&effects)
-        finalizeAutomatically(now, &effects)
+        noticeExistingCluster()
+        finalizeAutomatically()
         // Prefer a version that a peer already writes: a higher one would have to wait until all nodes have marked their disks.
         let heard = shared.versionChange.heard
         let finalized =
-            heard > shared.versions.active ? heard : max(finalizedVersion(now), versionOfNewCluster(now) ?? 0)
+            heard > shared.versions.active ? heard : max(finalizedVersion(), versionOfNewCluster() ?? 0)
         guard finalized > shared.versions.active else { return }
         let live = cluster.live(at: now.instant).filter { $0.node != configuration.replica.node }
         let isHeard = heard >= finalized || has(.versionUnready)
@@ -133,7 +131,7 @@ extension Node {
             guard version > shared.versionChange.marking else { return }
             shared.versionChange.marking = version
             shared.versionChange.allMarkedSince = nil
-            effects.append(.cluster(.disk(.markDisk(version: version))))
+            turn.emit(.cluster(.disk(.markDisk(version: version))))
         case .activate(let version):
             // Wait for gossip: a peer that activates before it knows that all disks are marked would disconnect other nodes.
             let since = shared.versionChange.allMarkedSince ?? now.instant
@@ -142,24 +140,24 @@ extension Node {
             shared.versionChange.allMarkedSince = nil
             shared.versions.activate(version)
             let ready = live.filter { announced(by: $0)?.lowerBound ?? 0 >= version || has(.versionUnready) }
-            effects.append(.versionActive(shared.versions.spoken, with: Set(ready)))
+            turn.emit(.versionActive(shared.versions.spoken, with: Set(ready)))
         case nil: break
         }
     }
 
-    private func finalizedVersion(_ now: Now) -> UInt32 {
+    private func finalizedVersion() -> UInt32 {
         recordedNames(prefix: RecordKey.version, at: now).compactMap { UInt32($0) }.max() ?? 0
     }
 
-    mutating func diskMarked(_ version: UInt32, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func diskMarked(_ version: UInt32) {
         shared.versions.mark(version)
         announceVersions()
-        followVersion(now, &effects)
+        followVersion()
     }
 
     /// A peer's `Hello` reported this version as active.
-    mutating func versionHeard(_ version: UInt32, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func versionHeard(_ version: UInt32) {
         shared.versionChange.heard = max(shared.versionChange.heard, version)
-        followVersion(now, &effects)
+        followVersion()
     }
 }

@@ -22,25 +22,25 @@ extension Node {
     /// Limits the work of one turn.
     private static let checkpointsPerReview = 32
 
-    mutating func reviewCompaction(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewCompaction() {
         guard storage.compactor.beginReview(at: now.instant) else { return }
         var budget = Node.checkpointsPerReview
-        for id in journals.all where isCheckpointDue(id, now) && budget > 0 && mayAppendCheckpoint(to: id) {
-            appendCheckpoint(to: id, now, &effects)
+        for id in journals.all where isCheckpointDue(id) && budget > 0 && mayAppendCheckpoint(to: id) {
+            appendCheckpoint(to: id)
             budget -= 1
         }
-        compactNext(now, &effects)
+        compactNext()
     }
 
     /// Drops every message that is finished now from the journals that this node owns or takes over, without the usual delay.
-    mutating func compactPromptly(ownedOnly: Bool, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func compactPromptly(ownedOnly: Bool) {
         for id in journals.all where journals[id]?.usage.finished != 0 || journals.isScanned(id) {
             if ownedOnly, journals[id]?.isOwned != true { continue }
             let end = cluster.journals[id]?.copy.end ?? 0
             journals[id]?.usage.requestCheckpoint(after: end)
         }
         storage.compactor.requestReview(at: now.instant)
-        reviewCompaction(now, &effects)
+        reviewCompaction()
     }
 
     /// Whether a journal on this disk may still hold a message that was finished at the last `.compactJournals`.
@@ -51,7 +51,7 @@ extension Node {
     // MARK: Checkpoints
 
     /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
-    private mutating func isCheckpointDue(_ id: JournalID, _ now: Now) -> Bool {
+    private mutating func isCheckpointDue(_ id: JournalID) -> Bool {
         guard var usage = journals.usage(of: id), usage.finished > 0 else { return false }
         defer { journals[id]?.usage = usage }
         let replica = cluster.journals[id]
@@ -69,7 +69,7 @@ extension Node {
         return storage.damage.journals.isEmpty && held.retained <= configuration.compaction.capacity
     }
 
-    private mutating func appendCheckpoint(to id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func appendCheckpoint(to id: JournalID) {
         guard let usage = journals.usage(of: id), let uncollected = uncollectedMessages(in: id) else { return }
         var retained = Set(indexed(in: id).map { queue[$0].id })
         let unfinished = retained.count
@@ -82,10 +82,10 @@ extension Node {
             retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
         }
         // Compaction drops the attempts that implied it.
-        appendAnswered(upTo: journals.withAnswered(in: id) { $0.end }, to: id, now, &effects)
-        repeatCursor(of: id, now, &effects)
+        appendAnswered(upTo: journals.withAnswered(in: id) { $0.end }, to: id)
+        repeatCursor(of: id)
         let start = journals.end(of: id)
-        let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing, now, &effects)
+        let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)
         journals[id]?.usage.noteCheckpoint(start..<end, listsFinished: retained.count > unfinished)
         journals[id]?.usage.countFinished(bytes: uncollected.reduce(0) { $0 + $1.size })
     }
@@ -102,7 +102,7 @@ extension Node {
 
     // MARK: Compacting copies
 
-    private mutating func compactNext(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func compactNext() {
         guard storage.compactor.mayBegin(at: now.instant) else { return }
         for id in journals.all {
             guard let checkpoint = journals.usage(of: id)?.checkpointToCompact(at: now.instant),
@@ -111,16 +111,14 @@ extension Node {
                 replica.committed >= checkpoint.upperBound || has(.compactUncommitted)
             else { continue }
             storage.compactor.begin(id, at: now.instant)
-            journals[id]?.usage.beginCompaction(at: now.instant)
-            return effects.append(.cluster(.disk(.compact(id, checkpoint: checkpoint, end: replica.copy.end))))
+            journals[id]?.usage.beginCompaction(at: turn.now.instant)
+            return turn.emit(.cluster(.disk(.compact(id, checkpoint: checkpoint, end: replica.copy.end))))
         }
     }
 
-    mutating func compacted(
-        _ id: JournalID, upTo end: UInt64, failure: String?, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
-        journals[id]?.usage.endCompaction(upTo: end, hasFailed: failure != nil, at: now.instant)
-        if let failure { effects.append(.note(.compactionFailed(id, reason: failure))) }
-        if storage.compactor.end(id, isDiskLow: storage.disk.isLow, at: now.instant) { compactNext(now, &effects) }
+    mutating func compacted(_ id: JournalID, upTo end: UInt64, failure: String?) {
+        journals[id]?.usage.endCompaction(upTo: end, hasFailed: failure != nil, at: turn.now.instant)
+        if let failure { turn.log(.compactionFailed(id, reason: failure)) }
+        if storage.compactor.end(id, isDiskLow: storage.disk.isLow, at: now.instant) { compactNext() }
     }
 }

@@ -8,30 +8,30 @@ extension Node {
     package static let diskWaitKey = "disk-wait"
     package static let diskStalled = "stalled"
 
-    mutating func watchDisks(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func watchDisks() {
         let limit = DiskWatch.stallLimit(lease: configuration.lease)
         let wasStalled = storage.watch.isStalled
         storage.watch.sample(
             isPending: cluster.isWaitingForDisk(), interval: cluster.settings.pulseInterval, limit: limit,
             at: now.instant)
-        if storage.watch.isStalled != wasStalled { effects.append(.note(wasStalled ? .diskResumed : .diskStalled)) }
+        if storage.watch.isStalled != wasStalled { turn.log(wasStalled ? .diskResumed : .diskStalled) }
         if let value = storage.stalls.publish(storage.watch) { cluster.describe(Node.diskWaitKey, value) }
 
         var disks = DiskStalls.conditions(
             of: configuration.replica, storage.watch, peers: peers.alive, cluster.gossip, limit: limit)
-        disks.isWithdrawn = shouldWithdraw(stalled: disks.stalled, now)
+        disks.isWithdrawn = shouldWithdraw(stalled: disks.stalled)
         cluster.adapt(to: disks)
         storage.stalls.update(stalled: disks.stalled, at: now.instant)
         if disks.isWithdrawn, state == .serving {
             state = .stalled
-            stopTakingWork(now, &effects)
-            outbound.interruptBeforeDot(&effects)
+            stopTakingWork()
+            outbound.interruptBeforeDot(&turn)
         } else if !disks.isWithdrawn, state == .stalled {
-            serveAgain(now, &effects)
+            serveAgain()
         }
     }
 
-    private func shouldWithdraw(stalled: Set<ReplicaID>, _ now: Now) -> Bool {
+    private func shouldWithdraw(stalled: Set<ReplicaID>) -> Bool {
         let isWithdrawn = cluster.settings.disks.isWithdrawn
         guard storage.watch.advisesWithdrawal(isWithdrawn: isWithdrawn, lease: configuration.lease, at: now.instant)
         else { return false }

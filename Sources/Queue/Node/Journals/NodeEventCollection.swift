@@ -17,8 +17,8 @@ extension Node {
         return found
     }
 
-    mutating func eventsCollected(in id: JournalID, upTo end: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
-        if journals[id]?.events.advance(to: end) == true { retireIfFinished(id, now, &effects) }
+    mutating func eventsCollected(in id: JournalID, upTo end: UInt64) {
+        if journals[id]?.events.advance(to: end) == true { retireIfFinished(id) }
     }
 
     mutating func awaitsCollection(_ id: JournalID) -> Bool {

@@ -44,7 +44,7 @@ extension Node {
                 inbound.accepts.forget(command.message)
             }
         case .takeover(let takeover):
-            transfers.recordTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: present.instant)
+            transfers.recordTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: now.instant)
             journals[id]?.lastWriter = takeover.owner.node
             journals[id]?.usage.discardLooseBodies()
             // A takeover seals the journal.
@@ -79,7 +79,7 @@ extension Node {
         if case .pieces(_, let pieces) = accept.content { journals[id]?.usage.countLooseBodies(-pieces.count) }
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
         if let known = queue.key(of: accept.id) { forget(known) }
-        var message = Message(accept, in: id, runs: Node.runs(of: accept.content), frame: frame, at: present)
+        var message = Message(accept, in: id, runs: Node.runs(of: accept.content), frame: frame, at: now)
         message.isCommitted = true
         if accept.isUncertain {
             // It is unknown whether `delivery.uncertain` was applied before the process ended, so apply it again.
@@ -120,9 +120,9 @@ extension Node {
     /// Converts a retry time to this process's clock. The node that wrote the time may have a different wall clock, so the wait is
     /// capped at the interval that it chose, and at the longest retry interval.
     func dueInstant(_ due: WallTime?, decidedAt: WallTime? = nil) -> Instant {
-        guard let due else { return present.instant }
+        guard let due else { return now.instant }
         let longest = (configuration.retry.max() ?? .hours(1)) * 1.1
-        return present.instant + max(.zero, min(due - max(present.wall, decidedAt ?? present.wall), longest))
+        return now.instant + max(.zero, min(due - max(now.wall, decidedAt ?? now.wall), longest))
     }
 
     private mutating func fold(
@@ -130,7 +130,7 @@ extension Node {
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
         if command.removal != nil { queue.cancelled.append(key) }
-        queue[key].fold(command, verb, upstream: upstream, present)
+        queue[key].fold(command, verb, upstream: upstream, now)
         forgetIfFinished(key)
     }
 
@@ -144,7 +144,7 @@ extension Node {
             for position in queue[key].recipients.indices { kept.stopKeeping(position, of: key, in: &queue) }
         }
         setOnlyKept(false, key)
-        waits.unpark(key, in: &queue, present)
+        waits.unpark(key, in: &queue, now)
         let journal = queue[key].journal
         journals.countFinished(size: queue[key].size, in: journal)
         _ = queue.remove(key)

@@ -8,16 +8,13 @@ internal import Primitives
 /// In two rare cases the index is rebuilt from the file: when applied frames are truncated, and when an owner loses its journal,
 /// because an owner's index includes its tries in progress and its uncommitted frames.
 extension Node {
-    mutating func replicated(
-        _ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary], _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func replicated(_ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary]) {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         var range = 0..<0
         for frame in frames {
             range = range.upperBound..<range.upperBound + frame.storedLength
             guard let scanned = Frame.located(bytes, in: range, of: id, at: frame.offset) else {
-                effects.append(
+                turn.emit(
                     .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
             }
@@ -35,7 +32,7 @@ extension Node {
     ///
     /// - Parameter end: The copy's end at this point in the effects. Frames that arrive later are applied after the
     ///   scan.
-    mutating func scanAgain(_ id: JournalID, upTo end: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func scanAgain(_ id: JournalID, upTo end: UInt64) {
         forgetMessages(of: id)
         forgetAccepts(of: id, beyond: end)
         guard cluster.journals[id] != nil else { return }
@@ -47,13 +44,10 @@ extension Node {
         journals[id]?.answered.forgetFrames()
         inbound.suspects.removeTwins(in: id)
         journals.forgetCursor(of: id)
-        effects.append(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
+        turn.emit(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
 
-    mutating func scanned(
-        _ id: JournalID, _ number: UInt64, _ frames: [ScannedFrame], isLast: Bool, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func scanned(_ id: JournalID, _ number: UInt64, _ frames: [ScannedFrame], isLast: Bool) {
         guard journals[id]?.scan?.number == number else { return }
         for frame in frames {
             fold(frame, of: id)
@@ -61,7 +55,7 @@ extension Node {
         }
         guard isLast, let scan = journals[id]?.scan else { return }
         guard scan.reached == scan.end else {
-            effects.append(
+            turn.emit(
                 .cluster(
                     .stop(
                         "journal \(id): only \(scan.reached) of \(scan.end) bytes on disk are readable"))
@@ -71,7 +65,7 @@ extension Node {
         journals[id]?.scan = nil
         for frame in scan.later { fold(frame, of: id) }
         // The takeover may have been committed during the scan.
-        if isActive(id) { tookOver(id, now, &effects) }
+        if isActive(id) { tookOver(id) }
     }
 
     // MARK: Messages of one journal

@@ -18,74 +18,74 @@ struct Draining: Sendable {
 /// (`protocol.md`, 'Drain and stop').
 extension Node {
     /// Starts or cancels an operator's drain. A node that accepts mail goes on serving until its clients have left.
-    mutating func followDrain(record: [UInt8]?, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func followDrain(record: [UInt8]?) {
         guard record != draining.record else { return }
         draining.record = record
         if let record {
-            guard state == .serving, journals.current != nil else { return drain(now, &effects) }
-            effects.append(.drainRequested(record))
+            guard state == .serving, journals.current != nil else { return drain() }
+            turn.emit(.drainRequested(record))
         } else if state == .draining || state == .drained {
-            resume(now, &effects)
+            resume()
         } else {
-            effects.append(.admitSessions)
+            turn.emit(.admitSessions)
         }
     }
 
-    mutating func drain(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func drain() {
         guard state == .serving || state == .starting || state == .stalled else { return }
         state = .draining
-        stopTakingWork(now, &effects)
-        effects.append(.drainSessions)
-        handOver(now, &effects)
+        stopTakingWork()
+        turn.emit(.drainSessions)
+        handOver()
     }
 
     /// Announces the new state, claims no more journals, and frees the connections that are not in use.
-    mutating func stopTakingWork(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func stopTakingWork() {
         describeSelf()
-        run(.mayClaim(false), now, &effects)
-        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) { close(key, now, &effects) }
-        for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &effects) }
+        run(.mayClaim(false))
+        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) { close(key) }
+        for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &turn) }
     }
 
     /// Called when no client is still sending a message, so that the journal for new mail may be released too.
-    mutating func sessionsEnded(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func sessionsEnded() {
         guard state == .draining else { return }
         draining.haveSessionsEnded = true
-        handOver(now, &effects)
+        handOver()
     }
 
     /// Aborts the transactions that have not sent the final dot, and releases the journals. For a transaction whose final dot is
     /// still unanswered, the next owner waits for a late outcome.
-    mutating func drainTimedOut(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func drainTimedOut() {
         guard state == .draining else { return }
         draining.isOverdue = true
         draining.haveSessionsEnded = true
-        outbound.interruptBeforeDot(&effects)
-        handOver(now, &effects)
+        outbound.interruptBeforeDot(&turn)
+        handOver()
     }
 
-    mutating func resume(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func resume() {
         guard state == .draining || state == .drained else { return }
         draining.haveSessionsEnded = false
         draining.isOverdue = false
-        effects.append(.admitSessions)
-        serveAgain(now, &effects)
+        turn.emit(.admitSessions)
+        serveAgain()
     }
 
-    mutating func serveAgain(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func serveAgain() {
         state = .serving
         describeSelf()
-        run(.mayClaim(true), now, &effects)
+        run(.mayClaim(true))
         for id in journals.all where isActive(id) {
             for key in unfinished(in: id) { queue.schedule(key) }
         }
-        beginDueTries(now, &effects)
-        moveOn(now, &effects)
+        beginDueTries()
+        moveOn()
     }
 
     /// Releases every journal with nothing in flight. The node is drained when it owns none. If a claim sent before the drain wins
     /// a journal later, that journal is released too.
-    mutating func handOver(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func handOver() {
         guard state == .draining || state == .drained || state == .stalled else { return }
         let busy = outbound.busyJournals(queue, ignoringSentDots: draining.isOverdue)
         for id in journals.all where !draining.isPaused {
@@ -95,17 +95,17 @@ extension Node {
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
             if !held.answered.isRecorded, state == .draining, !draining.isOverdue, !storage.disk.isLow {
-                appendAnswered(upTo: held.answered.end, to: id, now, &effects)
+                appendAnswered(upTo: held.answered.end, to: id)
                 guard journals[id]?.pending.isEmpty == true else { continue }
             }
             draining.released += held.retained
-            run(.release(id), now, &effects)
+            run(.release(id))
         }
         guard state == .draining, draining.haveSessionsEnded, journals.values.allSatisfy({ !$0.isOwned }) else {
             return
         }
         state = .drained
         describeSelf()
-        effects.append(.drained)
+        turn.emit(.drained)
     }
 }

@@ -14,12 +14,12 @@ extension Node {
 
     /// Takes the next healing step for each owned journal. Each step depends only on the journal's current state, so a new owner
     /// can continue the healing.
-    mutating func heal(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func heal() {
         guard now.instant >= storage.nextHealing || !transfers.isEmpty else { return }
         let owned = journals.all.filter { isHealed($0) }.sorted()
         var copying = owned.filter { cluster.journals[$0]?.owner?.joining != nil }
         if storage.healingPace.look(at: statistics.counters.acceptTime, isCopying: !copying.isEmpty, now.instant) {
-            run(.healRate(UInt64(Double(configuration.healRate.bytes) * storage.healingPace.share)), now, &effects)
+            run(.healRate(UInt64(Double(configuration.healRate.bytes) * storage.healingPace.share)))
         }
         var isIdle = copying.isEmpty
         var hasRoom = true
@@ -30,7 +30,7 @@ extension Node {
             guard let owner = cluster.journals[id]?.owner, mayChange(owner) else { continue }
             if let joining = owner.joining?.replica {
                 guard let lack = lack(of: id, owner, placement), placement.isCandidate(joining) else {
-                    run(.join(id, nil), now, &effects)
+                    run(.join(id, nil))
                     continue
                 }
                 // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas
@@ -40,14 +40,14 @@ extension Node {
                 guard owner.isJoined(at: now.instant) || has(.joiningVotes), placement.mayBecome(set, owner) else {
                     continue
                 }
-                append(.replicas(set), to: id, then: .nothing, now, &effects)
+                append(.replicas(set), to: id, then: .nothing)
                 if isNext {
-                    effects.append(.note(.copyMade(id, on: joining, bytes: ByteCount(bytes: owner.committed))))
+                    turn.log(.copyMade(id, on: joining, bytes: ByteCount(bytes: owner.committed)))
                 }
             } else if let surplus = placement.surplus(of: owner.replicas, successor: transfers.successor(of: id)),
                 placement.mayBecome(owner.replicas.filter { $0 != surplus }, owner)
             {
-                append(.replicas(owner.replicas.filter { $0 != surplus }), to: id, then: .nothing, now, &effects)
+                append(.replicas(owner.replicas.filter { $0 != surplus }), to: id, then: .nothing)
             } else if hasRoom, let lack = lack(of: id, owner, placement) {
                 hasRoom = mayCopy(id, beside: copying, owned: owned.count)
                 guard hasRoom else { continue }
@@ -59,7 +59,7 @@ extension Node {
                 guard let next else { continue }
                 isIdle = false
                 copying.append(id)
-                run(.join(id, next), now, &effects)
+                run(.join(id, next))
             }
         }
     }

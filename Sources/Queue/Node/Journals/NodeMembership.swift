@@ -18,7 +18,7 @@ extension Node {
         Zones((cluster.otherNodes + [replica]).reduce(into: [:]) { $0[$1] = text("zone", of: $1) })
     }
 
-    mutating func reviewMembers(_ now: Now) {
+    mutating func reviewMembers() {
         let disks = cluster.otherNodes + [replica]
         cluster.describe(Members.gossipKey, Members.announcement(of: disks))
         countMembers()
@@ -33,10 +33,8 @@ extension Node {
     }
 
     /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
-    mutating func forget(
-        _ ticket: Ticket, _ node: String, acceptsLoss: Bool, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
-        func refuse(_ reason: String) { effects.append(.recorded(ticket, refused: reason)) }
+    mutating func forget(_ ticket: Ticket, _ node: String, acceptsLoss: Bool) {
+        func refuse(_ reason: String) { turn.emit(.recorded(ticket, refused: reason)) }
         let known = cluster.acquainted.filter { $0.node == node }
         guard !known.isEmpty else { return refuse("\(replica.node) has never met \(node); ask another node") }
         let disks = known.subtracting(Set(cluster.live(at: now.instant)).subtracting(members.leaving)).sorted()
@@ -48,7 +46,7 @@ extension Node {
         if !members.leaving.isDisjoint(with: disks) {
             writes += [Node.removalKey(node), RecordKey.drain(node)].map { RecordWrite(key: $0, value: nil) }
         }
-        record(ticket, writes, by: "", ignoringDeadNodes: acceptsLoss, now, &effects)
+        record(ticket, writes, by: "", ignoringDeadNodes: acceptsLoss)
     }
 }
 
@@ -59,24 +57,24 @@ extension Node {
     /// The value of a forgotten disk's record if the disk also no longer counts towards majorities.
     private static let givenUp = Array("given up".utf8)
 
-    mutating func giveUp(_ ticket: Ticket, _ disks: [ReplicaID], _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func giveUp(_ ticket: Ticket, _ disks: [ReplicaID]) {
         let live = cluster.live(at: now.instant)
         if let alive = disks.first(where: live.contains) {
-            return effects.append(
+            return turn.emit(
                 .recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
         }
         let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.givenUp) }
-        record(ticket, writes, by: "", ignoringDeadNodes: true, now, &effects)
+        record(ticket, writes, by: "", ignoringDeadNodes: true)
     }
 
     /// Tells the core which disks were given up. This is read from cluster records, so it survives restarts and reaches
     /// all nodes.
-    mutating func applyGivenUpDisks(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func applyGivenUpDisks() {
         for id in cluster.journals.keys {
             let disks = (cluster.journals[id]?.replicas ?? []).filter {
                 shared.records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
             }
-            if !disks.isEmpty { run(.giveUp(id, Set(disks)), now, &effects) }
+            if !disks.isEmpty { run(.giveUp(id, Set(disks))) }
         }
     }
 }

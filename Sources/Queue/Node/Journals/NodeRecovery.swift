@@ -42,7 +42,7 @@ extension Node {
 
     /// Registers a journal and its promise, before its frames are passed in. A promise may exist without frames.
     package mutating func recover(journal id: JournalID, promise: Promise?, isMarkedDamaged: Bool, at now: Now) {
-        present = now
+        turn.advance(to: now)
         storage.recovery.journals[id] = Recovery.Found(promise: promise)
         storage.recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
         journals[id] = HeldJournal(id)
@@ -88,10 +88,12 @@ extension Node {
 
     /// Passes the recovered journals to the core, which claims them. A journal for new mail is opened once the disk is
     /// known to have space.
-    package mutating func start(at now: Now, into effects: inout [NodeEffect]) {
-        present = now
+    package mutating func start(at time: Now, into effects: inout [NodeEffect]) {
+        turn.advance(to: time)
+        turn.exchange(&effects)
+        defer { turn.exchange(&effects) }
         storage.recovery.isOver = true
-        effects.append(contentsOf: storage.recovery.effects)
+        for effect in storage.recovery.effects { turn.emit(effect) }
         storage.recovery.effects = []
         for (id, found) in storage.recovery.journals.sorted(by: { $0.key < $1.key }) {
             if found.isTorn, !found.isRetired {
@@ -106,7 +108,7 @@ extension Node {
                     inbound.reports.awaitTakeover(of: id)
                 }
                 if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
-                    carryOut(cluster.abandon(id, at: now.instant), now, &effects)
+                    carryOut(cluster.abandon(id, at: now.instant))
                 }
             }
         }
@@ -115,15 +117,15 @@ extension Node {
         inbound.accepts.doubtAll()
         state = .serving
         describeSelf()
-        applyRecords(now, &effects)
-        tick(now, &effects)
+        applyRecords()
+        tick()
     }
 
     // MARK: Taking over
 
     /// Completes a committed takeover: schedules the journal's messages, and applies `delivery.uncertain` to the
     /// uncertain ones.
-    mutating func tookOver(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func tookOver(_ id: JournalID) {
         guard let held = journals[id], held.scan == nil, !held.isTakenOver else { return }
         journals[id]?.isTakenOver = true
         journals[id]?.refused = []
@@ -131,15 +133,15 @@ extension Node {
         let keys = unfinished(in: id)
         if journals.hasProducer(id) { journals[id]?.producer.window = keys }
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
-        let unanswered = markUnanswered(among: keys, in: id, now, &effects)
-        takenOver(id, keys.count, uncertain: Set(uncertain + unanswered).count, now, &effects)
-        confirmAccepts(in: id, now, &effects)
+        let unanswered = markUnanswered(among: keys, in: id)
+        takenOver(id, keys.count, uncertain: Set(uncertain + unanswered).count)
+        confirmAccepts(in: id)
         for key in uncertain {
-            markOpenAttempts(of: key, now, &effects)
+            markOpenAttempts(of: key)
             queue[key].isUncertain = !has(.uncertainUnlisted)
         }
         // Apply late outcomes to all messages, including those that a former owner has held as uncertain.
-        for key in keys where queue.contains(key) { useLateOutcomes(key, now, &effects) }
+        for key in keys where queue.contains(key) { useLateOutcomes(key) }
         if case .released = held.predecessor, !has(.releasedResent) {
             // The former owner's process is alive, and may still send late outcomes.
             for key in uncertain where queue.contains(key) {
@@ -161,27 +163,23 @@ extension Node {
                 key, unfinished,
                 because: held.refused.contains(queue[key].id)
                     ? "it was rejected while this node was disconnected, and may have been resubmitted through another node"
-                    : DuplicateCause.twin.rawValue,
-                now, &effects)
+                    : DuplicateCause.twin.rawValue)
         }
-        retryStranded(now)
+        retryStranded()
         for key in keys where queue.contains(key) { queue.schedule(key) }
-        if state == .serving { beginDueTries(now, &effects) }
+        if state == .serving { beginDueTries() }
         // If all messages are finished already, no later event would retire the journal.
-        retireIfFinished(id, now, &effects)
+        retireIfFinished(id)
     }
 
-    private mutating func takenOver(
-        _ id: JournalID, _ count: Int, uncertain: Int, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func takenOver(_ id: JournalID, _ count: Int, uncertain: Int) {
         guard let held = journals[id] else { return }
         statistics.counters.takeovers += 1
         let from = held.lastWriter
         transfers.recordTakeover(of: id, from: from, at: now.instant)
         journals[id]?.lastWriter = configuration.replica.node
         let took = now.instant - held.wonAt
-        effects.append(
-            .note(.takeover(id, epoch: held.epoch, from: from, messages: count, uncertain: uncertain, took: took)))
+        turn.log(.takeover(id, epoch: held.epoch, from: from, messages: count, uncertain: uncertain, took: took))
         guard from != configuration.replica.node else { return }
         journals[id]?.reclaimedFrom = from
         statistics.add(
@@ -190,12 +188,12 @@ extension Node {
     }
 
     /// Logs the first delivery after a takeover, which ends the outage from a user's point of view.
-    mutating func noteReclaimed(_ id: JournalID, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func noteReclaimed(_ id: JournalID) {
         guard let held = journals[id] else { return }
         journals[id]?.reclaimedFrom = nil
         transfers.resetTurnover(of: id)
         let after = now.instant - held.wonAt
-        effects.append(.note(.reclaimed(id, after: after)))
+        turn.log(.reclaimed(id, after: after))
         statistics.delivered(id, epoch: held.epoch, after: after)
     }
 
@@ -203,27 +201,25 @@ extension Node {
     /// 'Uncertain').
     mutating func decideUncertain(
         _ key: MessageKey, _ recipients: [Int],
-        because reason: String = "the node stopped before this attempt's result was recorded", _ now: Now,
-        _ effects: inout [NodeEffect]
+        because reason: String = "the node stopped before this attempt's result was recorded"
     ) {
         queue[key].isUncertain = !has(.uncertainUnlisted)
         for position in recipients {
             let recipient = queue[key].recipients[position]
             statistics.counters.uncertain += 1
             statistics.recent.add(.uncertain, at: now.instant)
-            effects.append(
-                .note(
-                    .result(
-                        Note.Result(
-                            id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
-                            status: .uncertain, code: 0, enhanced: "",
-                            reply: Array(reason.utf8),
-                            attempt: recipient.openAttempt, delay: now.wall - queue[key].accepted, queued: .zero,
-                            transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil))))
+            turn.log(
+                .result(
+                    Note.Result(
+                        id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
+                        status: .uncertain, code: 0, enhanced: "",
+                        reply: Array(reason.utf8),
+                        attempt: recipient.openAttempt, delay: now.wall - queue[key].accepted, queued: .zero,
+                        transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)))
             queue[key].recipients[position].openAttempt = 0
         }
         if configuration.uncertain == .hold, !has(.uncertainNotHeld) {
-            appendHold(key, recipients, reason: "it may have been delivered already", now, &effects)
+            appendHold(key, recipients, reason: "it may have been delivered already")
         }
     }
 }

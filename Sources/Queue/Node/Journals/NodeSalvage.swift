@@ -45,16 +45,16 @@ struct Damage: Sendable {
 /// journal (`queue.md`, 'Recovery').
 extension Node {
     /// Begins to move the messages of damaged journals, once there is a journal to move them to.
-    mutating func moveDamaged(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func moveDamaged() {
         for id in storage.damage.journals {
             for key in unfinished(in: id) {
-                let ticket = self.ticket()
+                let ticket = turn.makeTicket()
                 storage.damage.reaccepting[ticket] = key
-                effects.append(.readContent(ticket, queue.content(of: queue[key]), limit: .max))
+                turn.emit(.readContent(ticket, queue.content(of: queue[key]), limit: .max))
             }
             // Clear the list, so that a later call does not read the messages again.
             journals[id]?.messages = []
-            setAsideIfMoved(id, &effects)
+            setAsideIfMoved(id)
         }
     }
 
@@ -62,7 +62,7 @@ extension Node {
     mutating func takeSalvaged(_ report: SalvageReport, of id: JournalID) {
         forgetMessages(of: id)
         for salvaged in report.messages where queue.key(of: salvaged.accept.id) == nil {
-            var message = Message(salvaged.accept, in: id, runs: Node.runs(of: salvaged.accept.content), at: present)
+            var message = Message(salvaged.accept, in: id, runs: Node.runs(of: salvaged.accept.content), at: now)
             message.isCommitted = true
             message.isUncertain = salvaged.isUncertain
             let unfinished = Set(salvaged.recipients.map { Int($0.index) })
@@ -94,7 +94,7 @@ extension Node {
     }
 
     /// Accepts a salvaged message into the current journal, once its content has been read.
-    mutating func reaccept(_ key: MessageKey, _ bytes: [UInt8]?, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reaccept(_ key: MessageKey, _ bytes: [UInt8]?) {
         guard let current = journals.current, let old = queue.remove(key) else { return }
         journals[old.journal]?.unfinished -= 1
         let original = storage.damage.accepts.removeValue(forKey: old.id)
@@ -119,8 +119,8 @@ extension Node {
             record.options = old.envelopeOptions.choosing(
                 old.recipients.indices.filter { !old.recipients[$0].isFinished })
             do {
-                let new = try accept(&record, prefix: [], content: bytes, in: current, now, &effects)
-                carryOver(from: old, to: new, now, &effects)
+                let new = try accept(&record, prefix: [], content: bytes, in: current)
+                carryOver(from: old, to: new)
             } catch {
                 storage.damage.reports.append(
                     "message \(record.id): its envelope is too large (\(error)); it remains in the damaged file")
@@ -131,14 +131,12 @@ extension Node {
         }
         let target = HeldJournal.MovedTo(journal: current, end: journals.end(of: current))
         journals[old.journal]?.role = .setAside(moved: target)
-        setAsideIfMoved(old.journal, &effects)
-        rollIfFull(now, &effects)
+        setAsideIfMoved(old.journal)
+        rollIfFull()
     }
 
     /// Copies the recipients' tries, due times, redirects and holds from the damaged journal to the new one.
-    private mutating func carryOver(
-        from old: borrowing Message, to key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func carryOver(from old: borrowing Message, to key: MessageKey) {
         queue[key].marks = old.marks
         let unfinished = old.recipients.filter { !$0.isFinished }
         var results: [Journal.RecipientResult] = []
@@ -159,20 +157,17 @@ extension Node {
             queue[key].uncommitted += 1
             append(
                 .outcome(outcome), to: queue[key].journal,
-                then: .outcome(key, outcome, DeliveryFacts(), notice: nil, nil),
-                now, &effects)
+                then: .outcome(key, outcome, DeliveryFacts(), notice: nil, nil))
         }
         for upstream in Set(unfinished.map(\.redirect)).subtracting([""]).sorted() {
-            appendRedirect(
-                key, unfinished.indices.filter { unfinished[$0].redirect == upstream }, upstream: upstream, now,
-                &effects)
+            appendRedirect(key, unfinished.indices.filter { unfinished[$0].redirect == upstream }, upstream: upstream)
         }
         let held = unfinished.indices.filter { unfinished[$0].state == .held }
-        if !held.isEmpty { appendHold(key, held, reason: "held before the journal was damaged", now, &effects) }
+        if !held.isEmpty { appendHold(key, held, reason: "held before the journal was damaged") }
     }
 
     /// Sets a damaged journal aside once all its messages are committed in other journals. Called after each commit.
-    mutating func setAsideIfMoved(_ id: JournalID, _ effects: inout [NodeEffect]) {
+    mutating func setAsideIfMoved(_ id: JournalID) {
         guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinished == 0 else { return }
         // If the target journal is gone, it has retired, so all its frames were committed.
         if let moved, let target = journals[moved.journal], target.applied < moved.end { return }
@@ -180,7 +175,7 @@ extension Node {
         if journals.values.contains(where: { awaitsTakeover($0) }) { return }
         journals[id] = nil
         storage.damage.journals.removeAll { $0 == id }
-        effects.append(.cluster(.disk(.setAside(id))))
+        turn.emit(.cluster(.disk(.setAside(id))))
     }
 
     /// Whether the journal had messages at start-up, and its takeover is not committed yet.

@@ -11,7 +11,7 @@ extension Node {
     // MARK: Parking
 
     /// Parks the due recipients whose destinations are backed off, and leaves the others in `due`.
-    mutating func park(_ due: inout [Int], of key: MessageKey, _ now: Now) {
+    mutating func park(_ due: inout [Int], of key: MessageKey) {
         var left: [Int] = []
         let sender = queue[key].senderKey
         for position in due {
@@ -19,7 +19,7 @@ extension Node {
             // Park only mail of senders that this domain has deferred, because the cause may be specific to a sender.
             guard let destination = waits.destinations.limited(address),
                 router.monitor.refusedSenders.contains(sender, at: .domain(address.destinationKey), now.instant),
-                !isNew(position, of: key, now) || !waits.destinations.admitNew(to: destination, at: now.instant)
+                !isNew(position, of: key) || !waits.destinations.admitNew(to: destination, at: now.instant)
             else {
                 left.append(position)
                 continue
@@ -30,17 +30,17 @@ extension Node {
         due = left
     }
 
-    private func isNew(_ position: Int, of key: MessageKey, _ now: Now) -> Bool {
+    private func isNew(_ position: Int, of key: MessageKey) -> Bool {
         queue[key].recipients[position].tries == 0 && now.wall - queue[key].start < router.settings.targetDelay
     }
 
     /// Parks the recipients of an unstarted job whose destinations are backed off. Returns true if that ended the job.
-    mutating func parkLimited(of key: JobKey, _ now: Now) -> Bool {
+    mutating func parkLimited(of key: JobKey) -> Bool {
         guard queue.jobs[key].countedBy == nil, !queue.jobs[key].hasBegun else { return false }
         let message = queue.jobs[key].message
         var due = queue.jobs[key].recipients.map { Int($0) }
         let before = due.count
-        park(&due, of: message, now)
+        park(&due, of: message)
         guard due.count < before else { return false }
         let left = Set(due)
         for recipient in queue.jobs[key].recipients where !left.contains(Int(recipient)) {
@@ -60,14 +60,14 @@ extension Node {
     /// Removes a job and frees its place in its destination's window. Every job must end here.
     mutating func removeJob(_ key: JobKey) {
         guard let job = queue.jobs.remove(key), let destination = job.countedBy else { return }
-        waits.destinations.ended(destination, hadEvidence: job.hasEvidence, at: present.instant)
+        waits.destinations.ended(destination, hadEvidence: job.hasEvidence, at: now.instant)
     }
 
     // MARK: Results
 
     /// Records for each recipient domain of a transaction whether it responded normally or, if `mayBlame`, deferred.
     mutating func recordDomainResults(
-        _ handed: LaneConnection.Handed, _ results: [SMTP.RecipientResult], isDirect: Bool, mayBlame: Bool, _ now: Now
+        _ handed: LaneConnection.Handed, _ results: [SMTP.RecipientResult], isDirect: Bool, mayBlame: Bool
     ) {
         // Fast path: everything was delivered, and no domain is being tracked.
         if waits.destinations.isEmpty, results.allSatisfy({ if case .delivered = $0.outcome { true } else { false } }) {
@@ -87,14 +87,12 @@ extension Node {
             found.add(result, for: address, deferral: mayBlame ? deferral : nil)
         }
         for (address, deferral) in found.domains {
-            recordDomainResult(address, deferral: deferral, isRelayed: !isDirect, handed.job, now)
+            recordDomainResult(address, deferral: deferral, isRelayed: !isDirect, handed.job)
         }
     }
 
     /// Records a job's result for one domain. A nil `deferral` means that the domain works.
-    mutating func recordDomainResult(
-        _ address: Address, deferral: Reply?, isRelayed: Bool = false, _ job: JobKey, _ now: Now
-    ) {
+    mutating func recordDomainResult(_ address: Address, deferral: Reply?, isRelayed: Bool = false, _ job: JobKey) {
         let isProbe = queue.jobs[job].countedBy != nil && waits.destinations.known(address) == queue.jobs[job].countedBy
         if isProbe { queue.jobs[job].hasEvidence = true }
         guard let deferral else { return waits.destinations.succeeded(address, at: now.instant) }
@@ -113,12 +111,12 @@ extension Node {
     // MARK: Releasing and expiring
 
     /// Applies failed probes to the parked messages, and starts those that may be tried now.
-    mutating func attendDestinations(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func attendDestinations() {
         guard state == .serving else { return }
         var turns = Node.parkedPerTurn
         while let probe = waits.destinations.failedProbes.first, turns > 0 {
             turns -= 1
-            if !giveUpOldest(probe, budget: &turns, now, &effects) { waits.destinations.removeFirstFailedProbe() }
+            if !giveUpOldest(probe, budget: &turns) { waits.destinations.removeFirstFailedProbe() }
         }
         while turns > 0, let parked = waits.destinations.release(at: now.instant) {
             let key = parked.message
@@ -126,18 +124,18 @@ extension Node {
             var due = waits.destinations.wakeReleased(of: &queue[key], at: now.instant)
             let isActive = isActive(queue[key].journal)
             // Rules may hold or fail some of the released recipients.
-            if isActive { applyRules(to: key, now, &effects) }
+            if isActive { applyRules(to: key) }
             due.removeAll { queue[key].recipients[$0].state != .waiting(until: now.instant) }
             if isActive, router.hasWindows {
-                waitForOpening(&due, of: key, now)
+                waitForOpening(&due, of: key)
                 queue.schedule(key)
             }
             // If the try must wait for a suppression lookup, it resumes with these recipients forced, so they are not parked again.
-            guard isActive, !due.isEmpty, !awaitsLookup(key, forcing: due, &effects) else {
+            guard isActive, !due.isEmpty, !awaitsLookup(key, forcing: due) else {
                 waits.destinations.ended(parked.destination, hadEvidence: true, at: now.instant)
                 continue
             }
-            makeJobs(of: due, key, releasedBy: parked.destination, now, &effects)
+            makeJobs(of: due, key, releasedBy: parked.destination)
         }
     }
 
@@ -146,9 +144,7 @@ extension Node {
 
     /// Counts a failed probe as a try of the parked messages: expires the oldest one if its lifetime has ended, or sends its delay
     /// warning if one is due. Returns false if no message needs either.
-    private mutating func giveUpOldest(
-        _ probe: FailedProbe, budget: inout Int, _ now: Now, _ effects: inout [NodeEffect]
-    ) -> Bool {
+    private mutating func giveUpOldest(_ probe: FailedProbe, budget: inout Int) -> Bool {
         for waiting in Destinations.Waiting.allCases {
             guard let entry = waits.destinations.oldest(waiting, of: probe.destination) else { continue }
             let key = waits.destinations.parked[entry].message
@@ -161,11 +157,11 @@ extension Node {
             let isOver = waits.lifetimes.isOver(
                 queue[key], route: lifetimeOfRoute(key, entry), begun: probe.begun, clock, now)
             guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }
-            for job in claimJobs(of: waits.takeParked(entry, of: key, in: &queue, now), key, begun: probe.begun, now) {
+            for job in claimJobs(of: waits.takeParked(entry, of: key, in: &queue, now), key, begun: probe.begun) {
                 // This job only reports the expiry or warning, so it is not a probe. After a warning the mail is parked again.
                 uncount(job)
                 let verdict = isOver ? Verdict.expired(probe.reply) : .stillWaiting(probe.reply)
-                end(job, with: queue.jobs[job].recipients.map { ($0, verdict) }, now, &effects)
+                end(job, with: queue.jobs[job].recipients.map { ($0, verdict) })
             }
             return true
         }
@@ -175,7 +171,7 @@ extension Node {
     /// Stops counting a job against its destination's window, because its result says nothing about the destination.
     mutating func uncount(_ job: JobKey) {
         if let destination = queue.jobs[job].countedBy.take() {
-            waits.destinations.ended(destination, hadEvidence: true, at: present.instant)
+            waits.destinations.ended(destination, hadEvidence: true, at: now.instant)
         }
     }
 

@@ -11,54 +11,51 @@ extension Node {
     private static let triesPerTurn = 1000
 
     /// Starts the tries that are due, at most `triesPerTurn` of them.
-    mutating func beginDueTries(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func beginDueTries() {
         var turns = Node.triesPerTurn
         while turns > 0, let key = queue.popDue(at: now.instant) {
             turns -= 1
-            beginTry(key, now, &effects)
+            beginTry(key)
         }
     }
 
     /// Makes jobs of the due recipients; those in `forced` ignore delivery windows and the back-off of destinations.
     ///
     /// - Parameter stored: The result of the suppression lookup for which this try has waited.
-    mutating func beginTry(
-        _ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
             isActive(queue[key].journal), !isPaused(queue[key].journal)
         else { return }
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
         if queue[key].hasRemovals {
-            removeUnrestored(of: key, now, &effects)
+            removeUnrestored(of: key)
             if queue[key].isCancelled { return queue.schedule(key) }
         }
         if queue[key].isScheduled, queue.isHeldBack(key, clock, now) { return queue.schedule(key) }
-        decideOpenAttempts(key, now, &effects)
-        if isQuarantined(key) { return holdQuarantined(key, now, &effects) }
-        if stored == nil, awaitsLookup(key, forcing: forced, &effects) { return }
-        applyRules(to: key, stored: stored ?? StoredSuppressions(), now, &effects)
+        decideOpenAttempts(key)
+        if isQuarantined(key) { return holdQuarantined(key) }
+        if stored == nil, awaitsLookup(key, forcing: forced) { return }
+        applyRules(to: key, stored: stored ?? StoredSuppressions())
         var due = queue[key].recipients.due(at: now.instant)
         var urgent: [Int] = []
         if !forced.isEmpty {
             (urgent, due) = (Set(due).intersection(forced).sorted(), Set(due).subtracting(forced).sorted())
         }
-        if router.hasWindows { waitForOpening(&due, of: key, now) }
+        if router.hasWindows { waitForOpening(&due, of: key) }
         // Stop waiting for upstreams to recover only if a recipient is due now.
         if !due.isEmpty || !urgent.isEmpty { queue[key].awaited = 0 }
-        if !waits.destinations.isEmpty { park(&due, of: key, now) }
+        if !waits.destinations.isEmpty { park(&due, of: key) }
         if !urgent.isEmpty { due += urgent }
-        makeJobs(of: due, key, now, &effects)
+        makeJobs(of: due, key)
         if queue.contains(key) { queue.schedule(key) }
     }
 
     /// Removes a batch of cancelled messages before their grace period ends, because disk space is low.
-    mutating func removeCancelled(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func removeCancelled() {
         for _ in 0..<Node.triesPerTurn {
             guard let key = queue.cancelled.popFirst() else { return }
-            if queue.contains(key), queue[key].hasRemovals { beginTry(key, now, &effects) }
+            if queue.contains(key), queue[key].hasRemovals { beginTry(key) }
         }
     }
 
@@ -66,36 +63,32 @@ extension Node {
     /// select the upstream), the same backed-off destination, and the same need for SMTPUTF8.
     ///
     /// - Parameter releasedBy: The backed-off destination that has just released these recipients.
-    mutating func makeJobs(
-        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func makeJobs(of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil) {
         // Fast path: nearly every message has one recipient.
         if recipients.count == 1 {
             let only = recipients[0]
             let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients.read(only) { $0.tries > 0 }
-            let grouping = routeRecipient(only, key, releasedBy, now)
+            let grouping = routeRecipient(only, key, releasedBy)
             let job = claimJob(
                 grouping, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil,
-                now.wall,
-                now)
-            return place(job, now, &effects)
+                now.wall)
+            return place(job)
         }
-        for job in claimJobs(of: recipients, key, releasedBy: releasedBy, begun: now.wall, now) {
-            if queue.jobs.contains(job) { place(job, now, &effects) }
+        for job in claimJobs(of: recipients, key, releasedBy: releasedBy, begun: now.wall) {
+            if queue.jobs.contains(job) { place(job) }
         }
     }
 
     /// Like `makeJobs`, but returns the jobs without routing them.
-    mutating func claimJobs(
-        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime, _ now: Now
-    ) -> [JobKey] {
+    mutating func claimJobs(of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime)
+        -> [JobKey]
+    {
         var isRetry = releasedBy != nil || queue[key].isBacklog
         var groups: [(grouping: JobGrouping, recipients: [UInt32])] = []
         var indices: [JobGrouping: Int] = [:]
         for position in recipients {
             if queue[key].recipients[position].tries > 0 { isRetry = true }
-            let grouping = routeRecipient(position, key, releasedBy, now)
+            let grouping = routeRecipient(position, key, releasedBy)
             if let known = groups.first?.grouping == grouping ? 0 : indices[grouping] {
                 groups[known].recipients.append(UInt32(position))
             } else {
@@ -106,7 +99,7 @@ extension Node {
         return groups.enumerated().map { number, group in
             // `Destinations.release` has already counted the first job against the window.
             let isCounted = releasedBy != nil && number == 0
-            return claimJob(group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, now)
+            return claimJob(group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun)
         }
     }
 
@@ -123,14 +116,14 @@ extension Node {
     }
 
     /// Routes one recipient, and increments its count of tries.
-    private mutating func routeRecipient(
-        _ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?, _ now: Now
-    ) -> JobGrouping {
+    private mutating func routeRecipient(_ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?)
+        -> JobGrouping
+    {
         let recipient = queue[key].recipients[position]
         let address = recipient.address
         queue[key].recipients[position].tries += 1
         return JobGrouping(
-            route: route(of: recipient, key, now),
+            route: route(of: recipient, key),
             provider: router.providers.provider(of: address.domainKey),
             counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
             isInternationalized: address.isInternationalized,
@@ -139,7 +132,7 @@ extension Node {
                 ? outbound.lanes.mask(of: recipient.failedUpstreams) : 0)
     }
 
-    mutating func route(of recipient: Recipient, _ key: MessageKey, _ now: Now) -> Int {
+    mutating func route(of recipient: Recipient, _ key: MessageKey) -> Int {
         let (sender, marks) = (queue[key].reversePath, queue[key].marks)
         return redirection(of: recipient, now)
             ?? router.route(sender: sender, recipient: recipient.address, marks: marks)
@@ -147,8 +140,7 @@ extension Node {
 
     private mutating func claimJob(
         _ grouping: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
-        _ begun: WallTime,
-        _ now: Now
+        _ begun: WallTime
     ) -> JobKey {
         let first = Int(recipients[0])
         let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
@@ -166,25 +158,25 @@ extension Node {
     }
 
     /// Applies `delivery.uncertain` to due recipients that a former owner may have delivered.
-    private mutating func decideOpenAttempts(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func decideOpenAttempts(_ key: MessageKey) {
         let open = queue.undecided(key).filter {
             guard case .waiting(let at) = queue[key].recipients[$0].state else { return false }
             return at <= now.instant
         }
-        if !open.isEmpty { decideUncertain(key, open, now, &effects) }
+        if !open.isEmpty { decideUncertain(key, open) }
     }
 
     /// Chooses an upstream for a job and queues it there, or ends its try if there is none.
-    mutating func place(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func place(_ key: JobKey) {
         let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
         defer { mark.end() }
-        if !waits.destinations.isEmpty, parkLimited(of: key, now) { return }
+        if !waits.destinations.isEmpty, parkLimited(of: key) { return }
         if router.monitor.direct != 0 {
             if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
-                return continueDetour(of: key, lane, now, &effects)
+                return continueDetour(of: key, lane)
             }
             queue.jobs[key].direct = nil
-            probeDirect(for: key, now, &effects)
+            probeDirect(for: key)
         }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
@@ -192,74 +184,71 @@ extension Node {
         var choice = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
             choice = .noneFree(until: now.instant + Node.quotaRetry)
-            noteWaitingForQuota(key, at: withoutQuota, now)
+            noteWaitingForQuota(key, at: withoutQuota)
         }
         switch choice {
         case .upstream(let lane), .probe(let lane):
             if !outbound.lanes[lane].isDirect {
-                enqueue(key, lane, now)
+                enqueue(key, lane)
             } else {
-                for part in queue.splitByDomain(key) { enqueue(part, lane, now) }
+                for part in queue.splitByDomain(key) { enqueue(part, lane) }
             }
-            pump(lane, now, &effects)
-        case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice, now, &effects)
+            pump(lane)
+        case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice)
         }
     }
 
     /// Keeps a job at the upstream where it has another host or source address to try.
-    private mutating func continueDetour(of key: JobKey, _ lane: Int, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func continueDetour(of key: JobKey, _ lane: Int) {
         guard queue.jobs[key].lacking.has(upstream: lane) else {
-            enqueue(key, lane, now)
-            return pump(lane, now, &effects)
+            enqueue(key, lane)
+            return pump(lane)
         }
         // The first host could carry the message, so the next one's lack must not bounce it.
         outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
         queue.jobs[key].lacking = 0
-        divert(key, lane, during: nil, now, &effects)
+        divert(key, lane, during: nil)
     }
 
-    private mutating func enqueue(_ key: JobKey, _ lane: Int, _ now: Now) {
+    private mutating func enqueue(_ key: JobKey, _ lane: Int) {
         outbound.stalls.recordActivity(at: now.instant)
         outbound.lanes[lane].admit(key, &queue.jobs[key])
         enterLane(key, lane)
     }
 
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
-    private mutating func endTry(
-        of key: JobKey, _ choice: Router.Choice, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func endTry(of key: JobKey, _ choice: Router.Choice) {
         let job = queue.jobs[key]
         // The job of a resend starts with its former upstreams in `tried`.
         let isUntried = job.tried == 0 || queue[job.message].wasResent && job.failures == nil
         switch choice {
         case .upstream, .probe: break
         case .noneUsable where job.tried == 0:
-            stall(key, now, &effects)
+            stall(key)
         case .exhausted where isUntried && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
             queue.jobs[key].mayDowngrade = true
             queue.jobs[key].lacking = 0
-            place(key, now, &effects)
+            place(key)
         case .exhausted where isUntried && job.lacking != 0:
-            refuseForLack(key, now, &effects)
+            refuseForLack(key)
         case .exhausted where job.tried == 0:
             // No configured upstream can take the job, but the configuration may change before the message expires.
             let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
-            postpone(key, until: now.instant + Node.unroutableRetry, reply, now, &effects)
+            postpone(key, until: now.instant + Node.unroutableRetry, reply)
         case .noneTrusted(let probe) where job.tried == 0:
             let text =
                 "\(router.providers.name(job.provider)) refuses, or recently "
                 + "refused, every upstream on this message's route"
-            postpone(key, until: probe, Reply(451, 4, 7, 1, text), now, &effects)
+            postpone(key, until: probe, Reply(451, 4, 7, 1, text))
         case .noneFree(let free) where job.tried == 0:
             postpone(
                 key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
-                as: delayAtLimit(of: key), now,
-                &effects)
+                as: delayAtLimit(of: key))
         case .noneTrusted, .noneFree, .noneUsable, .exhausted:
             let reply =
                 job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
-            awaitUnusableUpstreams(for: key, now)
-            end(key, with: job.recipients.map { ($0, .deferred(reply)) }, now, &effects)
+            awaitUnusableUpstreams(for: key)
+            end(key, with: job.recipients.map { ($0, .deferred(reply)) })
         }
     }
 
@@ -269,17 +258,16 @@ extension Node {
     /// - Parameter spread: The jitter for a job that waits for its MX site. Without it, the job waits for its upstreams.
     mutating func postpone(
         _ key: JobKey, until time: Instant, spread: Duration? = nil, _ reply: Reply,
-        as delay: Recipient.Delay = .unexpected, _ now: Now,
-        _ effects: inout [NodeEffect]
+        as delay: Recipient.Delay = .unexpected
     ) {
         let message = queue.jobs[key].message
         let recipients = queue.jobs[key].recipients
         let lifetime = router.lifetime(route: queue.jobs[key].route)
         if waits.lifetimes.isOver(queue[message], route: lifetime, begun: queue.jobs[key].begun, clock, now) {
-            return end(key, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
+            return end(key, with: recipients.map { ($0, .expired(reply)) })
         }
         if waits.lifetimes.isWarningDue(queue[message], clock, now) {
-            return end(key, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
+            return end(key, with: recipients.map { ($0, .stillWaiting(reply)) })
         }
         let isNullSender = queue[message].reversePath == nil
         let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
@@ -292,7 +280,7 @@ extension Node {
             queue[message].recipients[Int(recipient)].lastReply = reply.description
             queue[message].recipients[Int(recipient)].delay = delay
         }
-        endJob(key, now, &effects)
+        endJob(key)
     }
 
     /// Describes a job for the router, and tells the router how long the queues are.
@@ -310,7 +298,7 @@ extension Node {
     }
 
     /// Whether an upstream that is not congested, and not in `stalled`, could start the job soon.
-    mutating func hasAlternative(for key: JobKey, stalled: Router.Mask = 0, _ now: Now) -> Bool {
+    mutating func hasAlternative(for key: JobKey, stalled: Router.Mask = 0) -> Bool {
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
         let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
         var request = prepareRequest(for: key, withoutQuota: withoutQuota, isNullSender: isNullSender)

@@ -4,7 +4,7 @@ internal import Routing
 /// Delivery windows: routes that deliver only at certain hours.
 extension Node {
     /// Removes the recipients whose window is closed from `due`, and makes them wait until it opens.
-    mutating func waitForOpening(_ due: inout [Int], of key: MessageKey, _ now: Now) {
+    mutating func waitForOpening(_ due: inout [Int], of key: MessageKey) {
         let (sender, marks) = (queue[key].reversePath, queue[key].marks)
         var open: [Int] = []
         for position in due {
@@ -25,13 +25,13 @@ extension Node {
 
     /// Ends a dequeued job if its delivery window has closed since its try began, and returns true. A try that began while the
     /// window was closed was forced by an operator, and proceeds.
-    mutating func takeBackLate(_ key: JobKey, _ now: Now) -> Bool {
+    mutating func takeBackLate(_ key: JobKey) -> Bool {
         let (route, begun) = (queue.jobs[key].route, queue.jobs[key].begun)
         guard !queue.jobs[key].hasBegun, router.opening(route: route, after: now.wall) != nil,
             router.opening(route: route, after: begun) == nil
         else { return false }
         let message = queue.jobs[key].message
-        returnRecipients(of: key, to: message, now)
+        returnRecipients(of: key, to: message)
         queue.scheduleAfterJob(message, at: now.instant)
         return true
     }

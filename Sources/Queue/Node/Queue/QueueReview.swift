@@ -77,7 +77,7 @@ struct QueueReview: Sendable {
 
 extension Node {
     /// Checks the next batch of jobs, and restarts those whose route or rule may have changed.
-    mutating func reviewJobs(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewJobs() {
         let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
@@ -88,8 +88,8 @@ extension Node {
         // Restart their tries, oldest message first. Running transactions continue.
         for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
             let key = queue.jobs[job].message
-            guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key, now) else { continue }
-            beginTry(key, now, &effects)
+            guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key) else { continue }
+            beginTry(key)
         }
         if queue.jobs.count == 0 { waits.review.forgetRuleChanges() }
     }
@@ -106,13 +106,13 @@ extension Node {
 
     /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
     /// paused. False if the job may proceed.
-    mutating func takeBackForRule(_ key: JobKey, _ lane: Int, _ now: Now) -> Bool {
+    mutating func takeBackForRule(_ key: JobKey, _ lane: Int) -> Bool {
         let message = queue.jobs[key].message
         guard hasOtherRule(key) || waitsForJournal(key, at: lane) || mayHaveUnsubscribed(key),
             queue[message].pendingCommand == nil
         else { return false }
         leaveLane(key, lane)
-        returnRecipients(of: key, to: message, now)
+        returnRecipients(of: key, to: message)
         queue.scheduleAfterJob(message, at: now.instant)
         return true
     }

@@ -89,17 +89,17 @@ extension Node {
     private static let stalledPerTurn = 1000
 
     /// Ends a job that has no usable upstream. Its recipients are stalled until one recovers.
-    mutating func stall(_ key: JobKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func stall(_ key: JobKey) {
         let message = queue.jobs[key].message
         let isNullSender = queue[message].reversePath == nil
         let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~queue.jobs[key].lacking
         waits.stalled.stall(key, of: &queue, awaiting: upstreams)
-        endJob(key, now, &effects)
+        endJob(key)
     }
 
     /// Checks a batch of stalled messages. Those whose upstream has recovered are tried; those whose upstream failed
     /// again may expire or get a delay warning.
-    mutating func attendStalled(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func attendStalled() {
         guard state == .serving else { return }
         var turns = Node.stalledPerTurn
         while turns > 0, let key = waits.stalled.next() {
@@ -109,9 +109,9 @@ extension Node {
             let upstreams = queue[key].stalledBy
             if upstreams & waits.stalled.returned != 0 {
                 waits.stalled.endStall(of: key, in: &queue, now)
-                beginTry(key, now, &effects)
+                beginTry(key)
             } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
-                giveUpStalled(key, after: upstreams & waits.stalled.failed, now, &effects)
+                giveUpStalled(key, after: upstreams & waits.stalled.failed)
             } else if upstreams != 0 {
                 queue[key].isInStalledMessages = true
                 waits.stalled.append(key)
@@ -119,23 +119,21 @@ extension Node {
         }
     }
 
-    private mutating func giveUpStalled(
-        _ key: MessageKey, after failed: Router.Mask, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    private mutating func giveUpStalled(_ key: MessageKey, after failed: Router.Mask) {
         let reply = unreachableReply(failed.trailingZeroBitCount)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)
-        for job in claimJobs(of: waiting, key, begun: now.wall, now) {
+        for job in claimJobs(of: waiting, key, begun: now.wall) {
             uncount(job)
             let recipients = queue.jobs[job].recipients
             let lifetime = router.lifetime(route: queue.jobs[job].route)
             if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, clock, now) {
-                end(job, with: recipients.map { ($0, .expired(reply)) }, now, &effects)
+                end(job, with: recipients.map { ($0, .expired(reply)) })
             } else if waits.lifetimes.isWarningDue(queue[key], clock, now) {
                 // Only the first job warns, because that sets `hasWarned` for the whole message.
-                end(job, with: recipients.map { ($0, .stillWaiting(reply)) }, now, &effects)
+                end(job, with: recipients.map { ($0, .stillWaiting(reply)) })
             } else {
-                stall(job, now, &effects)
+                stall(job)
             }
         }
     }

@@ -21,28 +21,28 @@ extension Node {
     }
 
     /// Called when the records change, and with each heartbeat.
-    mutating func applyQuarantine(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func applyQuarantine() {
         if let before = shared.quarantine.update(from: shared.records, now) {
             let items = shared.quarantine.current.items
-            if items != before { effects.append(.quarantineChanged(items)) }
+            if items != before { turn.emit(.quarantineChanged(items)) }
             // A quarantined message that could not be held has no due time, so schedule it when its quarantine ends.
             for id in before.subtracting(items).sorted() {
                 if let key = ownMessage(id) { queue.schedule(key) }
             }
         }
         for id in shared.quarantine.current.entries.keys.sorted() {
-            if let key = ownMessage(id) { holdQuarantined(key, now, &effects) }
+            if let key = ownMessage(id) { holdQuarantined(key) }
         }
     }
 
     /// Writes an ordinary `hold` frame, which older releases honour too.
-    mutating func holdQuarantined(_ key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func holdQuarantined(_ key: MessageKey) {
         let isHeld = queue[key].recipients.indices.allSatisfy {
             queue[key].recipients.state($0) == .held || queue[key].recipients.state($0).isFinished
         }
         guard !isHeld else { return }
         let hold = Command(.hold, queue[key].id, by: Node.ownName, reason: "quarantined because it crashed a node")
-        command(ticket(), hold, now, &effects)
+        command(turn.makeTicket(), hold)
     }
 
     private func ownMessage(_ id: ULID) -> MessageKey? {

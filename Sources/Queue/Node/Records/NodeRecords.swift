@@ -19,17 +19,14 @@ extension Node {
         if let file { shared.records = try ClusterRecords(me: configuration.replica, file: file) }
     }
 
-    mutating func record(
-        _ ticket: Ticket, _ writes: [RecordWrite], by: String, ignoringDeadNodes: Bool = false, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func record(_ ticket: Ticket, _ writes: [RecordWrite], by: String, ignoringDeadNodes: Bool = false) {
         do throws(RecordsError) {
             let version = try shared.records.set(writes, at: now.wall)
             shared.exchange.awaitMajority(for: version, ticket, ignoringDeadNodes: ignoringDeadNodes)
-            if let note = Note(suppressionsIn: writes, by: by) { effects.append(.note(note)) }
-            recordsChanged(now, &effects)
+            if let note = Note(suppressionsIn: writes, by: by) { turn.log(note) }
+            recordsChanged()
         } catch {
-            effects.append(.recorded(ticket, refused: error.description))
+            turn.emit(.recorded(ticket, refused: error.description))
         }
     }
 
@@ -42,97 +39,92 @@ extension Node {
     package func hasRecords(in digest: RecordsDigest) -> Bool { shared.records.covers(digest) }
 
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
-    mutating func exchangeRecords(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func exchangeRecords() {
         guard shared.exchange.beginRound(every: cluster.settings.pulseInterval, at: now.instant) else { return }
         if clock.isAgreed { shared.records.expire(at: now.wall) }
-        applyQuarantine(now, &effects)
-        readRules(now, &effects)
-        reviewOutages(now, &effects)
+        applyQuarantine()
+        readRules()
+        reviewOutages()
         shared.suppressions.recount(shared.records, now)
-        storeRecords(&effects)
-        sendRecordDigests(&effects)
-        followVersion(now, &effects)
-        reviewMembers(now)
+        storeRecords()
+        sendRecordDigests()
+        followVersion()
+        reviewMembers()
     }
 
-    private func sendRecordDigests(_ effects: inout [NodeEffect]) {
+    private mutating func sendRecordDigests() {
         for peer in cluster.acquainted.sorted() {
-            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
+            turn.send(.recordsDigest(shared.records.digest(for: peer)), to: peer)
         }
     }
 
-    mutating func recordsDigestReceived(
-        _ digest: RecordsDigest, from peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func recordsDigestReceived(_ digest: RecordsDigest, from peer: ReplicaID) {
         shared.records.acknowledged(by: peer, digest)
-        if let delta = shared.records.delta(for: digest) { effects.append(.cluster(.send(peer, .recordsDelta(delta)))) }
-        answerRecordAskers(&effects)
+        if let delta = shared.records.delta(for: digest) { turn.send(.recordsDelta(delta), to: peer) }
+        answerRecordAskers()
     }
 
-    mutating func recordsDeltaReceived(
-        _ delta: RecordsDelta, from peer: ReplicaID, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func recordsDeltaReceived(_ delta: RecordsDelta, from peer: ReplicaID) {
         switch shared.records.merge(delta, from: peer) {
         case .nothing: break
-        case .changed: recordsChanged(now, &effects)
+        case .changed: recordsChanged()
         case .wantsMore:
-            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
-            recordsChanged(now, &effects)
+            turn.send(.recordsDigest(shared.records.digest(for: peer)), to: peer)
+            recordsChanged()
         }
     }
 
     // MARK: The disk
 
-    private mutating func storeRecords(_ effects: inout [NodeEffect]) {
+    private mutating func storeRecords() {
         guard let writing = shared.records.fileToStore() else { return }
-        effects.append(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
+        turn.emit(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
     }
 
-    mutating func recordsStored(_ version: UInt64, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func recordsStored(_ version: UInt64) {
         shared.records.stored(through: DiskMark(version))
-        storeRecords(&effects)
+        storeRecords()
         for peer in cluster.acquainted.sorted() {
-            effects.append(.cluster(.send(peer, .recordsDigest(shared.records.digest(for: peer)))))
+            turn.send(.recordsDigest(shared.records.digest(for: peer)), to: peer)
             if let delta = shared.records.delta(forPeer: peer) {
-                effects.append(.cluster(.send(peer, .recordsDelta(delta))))
+                turn.send(.recordsDelta(delta), to: peer)
             }
         }
-        answerRecordAskers(&effects)
+        answerRecordAskers()
     }
 
-    private mutating func answerRecordAskers(_ effects: inout [NodeEffect]) {
+    private mutating func answerRecordAskers() {
         guard shared.exchange.hasWaitingWrites else { return }
-        shared.exchange.confirmWrites(shared.records, known: cluster.acquainted, alive: peers.alive, &effects)
+        shared.exchange.confirmWrites(shared.records, known: cluster.acquainted, alive: peers.alive, &turn)
     }
 
     // MARK: Applying records
 
-    mutating func recordsChanged(_ now: Now, _ effects: inout [NodeEffect]) {
-        storeRecords(&effects)
+    mutating func recordsChanged() {
+        storeRecords()
         shared.suppressions.recount(shared.records, now)
-        applyRecords(now, &effects)
+        applyRecords()
     }
 
     /// Puts the cluster records into effect. It is idempotent, and called after every change.
-    mutating func applyRecords(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func applyRecords() {
         guard storage.recovery.isOver else { return }
-        followVersion(now, &effects)
-        applyRoutingRecords(now)
-        applyQuarantine(now, &effects)
-        readRules(now, &effects)
+        followVersion()
+        applyRoutingRecords()
+        applyQuarantine()
+        readRules()
         for lane in outbound.lanes.indices {
             let isOff = shared.records.value(RecordKey.off(outbound.lanes[lane].upstream.name), at: now.wall) != nil
-            if router.monitor.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff, now, &effects) }
+            if router.monitor.health[lane].isDisabled != isOff { enableUpstream(lane, !isOff) }
         }
-        applyGivenUpDisks(now, &effects)
+        applyGivenUpDisks()
         for disk in cluster.acquainted where isForgotten(disk, at: now) {
-            carryOut(cluster.forget(disk, at: now.instant), now, &effects)
+            carryOut(cluster.forget(disk, at: now.instant))
             shared.records.forget(disk)
-            effects.append(.forgotten(disk))
+            turn.emit(.forgotten(disk))
         }
-        reviewMembers(now)
-        followDrain(
-            record: shared.records.value(RecordKey.drain(configuration.replica.node), at: now.wall), now, &effects)
+        reviewMembers()
+        followDrain(record: shared.records.value(RecordKey.drain(configuration.replica.node), at: now.wall))
     }
 
     /// The record with this key, including its writer and time; nil if it is missing, removed or expired.

@@ -6,7 +6,7 @@ package import SMTP
 
 /// Applies mail rules at submission, and rules and suppressions before each try.
 extension Node {
-    mutating func readRules(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func readRules() {
         let changes = shared.records.changes(ofKind: "rule")
         guard changes != shared.rules.changes || shared.rules.nextEnd.map({ $0 <= now.wall }) ?? false else { return }
         let before = shared.rules
@@ -16,18 +16,18 @@ extension Node {
             // Every node sees the change, but only the one that wrote it logs it.
             guard shared.records.record(key)?.version.node == configuration.replica else { continue }
             if let rule = shared.rules.all[key] {
-                effects.append(.note(.ruled(rule)))
+                turn.log(.ruled(rule))
             } else if let rule = before.all[key] {
-                effects.append(.note(.ruleEnded(rule)))
+                turn.log(.ruleEnded(rule))
             }
         }
         shared.senders.follow(shared.rules.senders, at: now)
-        applyNewRules(since: before, now, &effects)
+        applyNewRules(since: before)
     }
 
     /// Routes queued and stalled mail again if its destination's or sender's rule has changed. For deferred mail the rule is
     /// applied at the next try, and running transactions continue.
-    private mutating func applyNewRules(since before: MailRules, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func applyNewRules(since before: MailRules) {
         let domains = shared.rules.changedDomains(since: before)
         let holdsSender = !shared.rules.senders.scopes.isSubset(of: before.senders.scopes)
         guard !domains.isEmpty || holdsSender, state == .serving else { return }
@@ -35,8 +35,8 @@ extension Node {
         waits.stalled.beginPass(returned: .max)
         // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
-        reviewJobs(now, &effects)
-        attendStalled(now, &effects)
+        reviewJobs()
+        attendStalled()
     }
 
     package func rulesInForce(at now: Now) -> [MailRule] {
@@ -50,7 +50,7 @@ extension Node {
     }
 
     /// Checks the sender again at acceptance, because a rule may have been added since MAIL.
-    mutating func suspensionReply(for submission: Submission, _ now: Now) -> Reply? {
+    mutating func suspensionReply(for submission: Submission) -> Reply? {
         guard !shared.rules.isEmpty else { return nil }
         return shared.rules.suspensionReply(
             user: submission.user, sender: submission.envelope.reversePath, at: now.wall)
@@ -59,9 +59,7 @@ extension Node {
     // MARK: At a try
 
     /// Holds the due recipients that a rule suspends, and fails those that are suppressed or unsubscribed.
-    mutating func applyRules(
-        to key: MessageKey, stored: StoredSuppressions = StoredSuppressions(), _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func applyRules(to key: MessageKey, stored: StoredSuppressions = StoredSuppressions()) {
         let looksForSuppressions = checksSuppressionsAtTry(key) && maySuppress(stored)
         let isRestricted = configuration.recipients.isRestricted
         guard !shared.rules.isEmpty || looksForSuppressions || !stored.isEmpty || isRestricted else { return }
@@ -70,7 +68,7 @@ extension Node {
         for position in queue[key].recipients.indices {
             let recipient = queue[key].recipients[position]
             guard case .waiting(let at) = recipient.state, at <= now.instant else { continue }
-            if let reason = holdReason(for: recipient, of: key, now) {
+            if let reason = holdReason(for: recipient, of: key) {
                 if let place = held.firstIndex(where: { $0.reason == reason }) {
                     held[place].recipients.append(position)
                 } else {
@@ -78,11 +76,11 @@ extension Node {
                 }
             } else if looksForSuppressions, let entry = suppression(of: recipient.address, for: key, stored, at: now) {
                 suppressed.append((UInt32(position), .suppressed(entry.refusal)))
-            } else if isUnsubscribed(position, key, stored, now) {
+            } else if isUnsubscribed(position, key, stored) {
                 suppressed.append((UInt32(position), .suppressed(Unsubscription.refusal)))
             }
         }
-        for group in held { appendHold(key, group.recipients, reason: group.reason, now, &effects) }
+        for group in held { appendHold(key, group.recipients, reason: group.reason) }
         guard !suppressed.isEmpty else { return }
         statistics.counters.suppressed += UInt64(suppressed.count)
         let job = queue.jobs.insert(
@@ -92,10 +90,10 @@ extension Node {
                 queued: now.instant, fairKey: queue[key].fairKey(to: 0)))
         queue[key].jobs += 1
         queue.claim(job)
-        end(job, with: suppressed, now, &effects)
+        end(job, with: suppressed)
     }
 
-    private func holdReason(for recipient: Recipient, of key: MessageKey, _ now: Now) -> String? {
+    private func holdReason(for recipient: Recipient, of key: MessageKey) -> String? {
         // Check at every try, because imported mail, bounces and mail queued before the setting changed bypassed the check at RCPT.
         guard configuration.recipients.permits(recipient.address) else {
             return "the recipient is not in recipients.allow"

@@ -27,32 +27,32 @@ extension Node {
     private static let discoveryTime = Duration.seconds(5)
 
     /// Once per heartbeat: reads the peers' routing state, publishes this node's, and writes the durable counts.
-    mutating func shareRouting(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func shareRouting() {
         guard now.instant >= shared.routing.next else { return }
         let live = cluster.live(at: now.instant)
         // After a node's disk is replaced, both disks briefly appear alive. Count the node once.
         let peers = cluster.otherNodes.filter { live.contains($0) }
         let names = (peers + [configuration.replica]).map(\.node).sorted()
-        divideLimits(among: names, now)
+        divideLimits(among: names)
         let isIdle = isAlone && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].isPaced }
         let interval = isIdle ? Node.longestInterval : min(cluster.settings.pulseInterval, Node.longestInterval)
         shared.routing.next = now.instant + interval
         router.monitor.nodes(alive: names)
         inbound.clients.nodes(alive: names)
         // Read only live peers, because a dead one's last report would be taken as current.
-        for peer in peers { hear(peer, now) }
+        for peer in peers { hear(peer) }
         router.planBudgets(at: now)
         publishDemand()
-        publish(now)
+        publish()
         // This node's share of a limit may have grown since waiting jobs were given their retry time, so ask again.
         if !isAlone { for lane in outbound.lanes.indices { outbound.lanes[lane].askLimits(at: now.instant) } }
-        writeRoutingRecords(now, &effects)
-        noteReputation(now, &effects)
-        if watchesSenders { reviewSenders(now, &effects) }
+        writeRoutingRecords()
+        noteReputation()
+        if watchesSenders { reviewSenders() }
     }
 
     /// Tells the limits which nodes share them.
-    mutating func divideLimits(among alive: [String], _ now: Now) {
+    mutating func divideLimits(among alive: [String]) {
         let listed = now.instant - began < Node.discoveryTime ? configuration.listedNodes : 1
         router.limits.heartbeat = cluster.settings.pulseInterval
         router.limits.quorum = configuration.replicas / 2 + 1
@@ -64,7 +64,7 @@ extension Node {
     /// When `shareRouting` must run next; nil on a standalone node whose router needs no timer.
     var sharingDeadline: Instant? { isAlone && !router.needsTime ? nil : shared.routing.next }
 
-    private mutating func hear(_ peer: ReplicaID, _ now: Now) {
+    private mutating func hear(_ peer: ReplicaID) {
         let (records, seen) = cluster.gossip.news(of: peer, since: shared.routing.heard[peer])
         shared.routing.heard[peer] = seen
         let name = peer.node
@@ -84,7 +84,7 @@ extension Node {
         }
     }
 
-    private mutating func publish(_ now: Now) {
+    private mutating func publish() {
         for (key, value) in router.monitor.publishReputation(providers: router.providers, at: now.instant) {
             cluster.describe(key, value)
         }
@@ -102,34 +102,34 @@ extension Node {
         }
     }
 
-    private mutating func noteReputation(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func noteReputation() {
         for event in router.monitor.takeBlockChanges() {
             let upstream = outbound.lanes[event.upstream].upstream.name
             let provider = router.providers.name(event.provider)
             switch event.change {
             case .blocked(let reply):
-                effects.append(.note(.upstreamBlocked(upstream, provider: provider, reply: reply)))
-                moveBlocked(event.upstream, event.provider, now, &effects)
+                turn.log(.upstreamBlocked(upstream, provider: provider, reply: reply))
+                moveBlocked(event.upstream, event.provider)
             case .returning(let percent):
-                effects.append(.note(.upstreamReturning(upstream, provider: provider, percent: percent)))
-            case .unblocked: effects.append(.note(.upstreamUnblocked(upstream, provider: provider)))
+                turn.log(.upstreamReturning(upstream, provider: provider, percent: percent))
+            case .unblocked: turn.log(.upstreamUnblocked(upstream, provider: provider))
             }
         }
     }
 
     /// Routes the jobs in an upstream's lane again after their provider has blocked that upstream.
-    private mutating func moveBlocked(_ lane: Int, _ provider: ProviderID, _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func moveBlocked(_ lane: Int, _ provider: ProviderID) {
         for key in outbound.lanes[lane].remove(
             of: provider, where: { [jobs = queue.jobs] in jobs[$0].provider == provider })
         {
             leaveLane(key, lane)
-            place(key, now, &effects)
+            place(key)
         }
     }
 
     // MARK: Cluster records
 
-    private mutating func writeRoutingRecords(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func writeRoutingRecords() {
         let wanted = router.limits.recordsToWrite(at: now) + router.cost.recordsToWrite(at: now)
         guard !wanted.isEmpty else { return }
         do throws(RecordsError) {
@@ -139,11 +139,11 @@ extension Node {
             // The records are full. Counting continues in memory, and `status` reports `records-full`.
             return
         }
-        recordsChanged(now, &effects)
+        recordsChanged()
     }
 
     /// Passes changed routing records to the router: the peers' counts, and this node's own from before a restart.
-    mutating func applyRoutingRecords(_ now: Now) {
+    mutating func applyRoutingRecords() {
         for kind in SharedKey.recorded where shared.records.changes(ofKind: kind) != shared.routing.recordsRead[kind] {
             shared.routing.recordsRead[kind] = shared.records.changes(ofKind: kind)
             for record in shared.records.records(prefix: kind + "/", at: now.wall) {

@@ -36,7 +36,7 @@ package enum SuppressionRequest: Sendable {
 /// From cluster version 2 on, the suppression list is in the store (`store.md`). Before a suppression check, the caller looks the
 /// address up in the store, unless the Bloom filter rules the address out, and passes the result to the node.
 extension Node {
-    mutating func handle(_ event: SuppressionEvent, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func handle(_ event: SuppressionEvent) {
         switch event {
         case .storeOpened: shared.suppressions.index.beginLoading()
         case .keys(let hashes): for hash in hashes { shared.suppressions.index.insert(hash) }
@@ -45,12 +45,12 @@ extension Node {
         case .unsubscribed: shared.suppressions.index.recordUnsubscription(at: now.instant)
         case .moved(let records):
             shared.records.drop(records)
-            recordsChanged(now, &effects)
+            recordsChanged()
         case .found(let ticket, let stored):
             guard let (key, forced) = shared.suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }
             guard state == .serving else { return queue.schedule(key) }
-            beginTry(key, forcing: forced, stored: stored, now, &effects)
+            beginTry(key, forcing: forced, stored: stored)
         }
     }
 
@@ -79,16 +79,16 @@ extension Node {
     }
 
     /// Starts the suppression lookup that a try needs, and returns true if there is one. The try restarts when the result arrives.
-    mutating func awaitsLookup(_ key: MessageKey, forcing forced: [Int], _ effects: inout [NodeEffect]) -> Bool {
+    mutating func awaitsLookup(_ key: MessageKey, forcing forced: [Int]) -> Bool {
         let checksList = checksSuppressionsAtTry(key)
         guard checksList || queue[key].list != nil, shared.suppressions.index.mayHaveEntries else {
             return false
         }
         let keys = shared.suppressions.index.keys(forTryOf: queue[key], checksList: checksList)
         guard !keys.isEmpty else { return false }
-        let ticket = ticket()
+        let ticket = turn.makeTicket()
         shared.suppressions.index.suspendTry(of: key, forced: forced, until: ticket)
-        effects.append(.suppressions(.find(ticket, keys: keys)))
+        turn.emit(.suppressions(.find(ticket, keys: keys)))
         return true
     }
 }

@@ -35,14 +35,11 @@ extension Node {
     /// - Parameter isConfirmed: The upstream has reported a hard bounce, so a single one suffices.
     mutating func hardBounced(
         _ address: Address, _ reply: Reply, upstream: String, user: String = "", isConfirmed: Bool = false,
-        expiry: Duration? = nil, _ now: Now,
-        _ effects: inout [NodeEffect]
+        expiry: Duration? = nil
     ) {
         guard configuration.suppressions.hardBounces, reply.code >= 500 else { return }
         guard isConfirmed || shared.suppressions.recordBounce(of: address, reply) else { return }
-        suppress(
-            address, cause: .bounce, reason: reply.description, upstream: upstream, user: user, expiry: expiry, now,
-            &effects)
+        suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, user: user, expiry: expiry)
     }
 
     /// Adds an address to the suppression list, unless it is already suppressed for longer. If the records are full,
@@ -51,7 +48,7 @@ extension Node {
     /// - Parameter expiry: How long the address is suppressed; nil for `suppressions.expiry`.
     mutating func suppress(
         _ address: Address, cause: Suppression.Cause = .bounce, reason: String, upstream: String = "", user: String,
-        expiry: Duration? = nil, _ now: Now, _ effects: inout [NodeEffect]
+        expiry: Duration? = nil
     ) {
         guard configuration.suppressions.check != .off,
             canonicalAddress(address.bytes).utf8.count <= Suppression.maximumAddress,
@@ -67,19 +64,19 @@ extension Node {
             // write.
             shared.suppressions.index.insert(KeyFilter.Hash(Suppression.key(entry.address)))
         }
-        apply(.add(entry), now, &effects)
+        apply(.add(entry))
     }
 
     /// Removes the entries that bounces caused for these addresses.
-    mutating func withdrawSuppressions(of addresses: [Address], _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func withdrawSuppressions(of addresses: [Address]) {
         guard !addresses.isEmpty else { return }
         let keys = addresses.map { Suppression.key($0.description) }.sorted()
         shared.suppressions.forgetBounces(ofKeys: keys)
-        apply(.withdraw(keys), now, &effects)
+        apply(.withdraw(keys))
     }
 
-    private mutating func apply(_ change: SuppressionChange, _ now: Now, _ effects: inout [NodeEffect]) {
-        guard !shared.suppressions.index.isInUse else { return effects.append(.suppressions(.change(change))) }
+    private mutating func apply(_ change: SuppressionChange) {
+        guard !shared.suppressions.index.isInUse else { return turn.emit(.suppressions(.change(change))) }
         guard
             let (writes, note) = change.effect(on: {
                 StoredSuppressions().entry(key: $0, orIn: shared.records, at: now)
@@ -89,8 +86,8 @@ extension Node {
         }
         // If there is no room, status reports `records-full`.
         guard (try? shared.records.set(writes, at: now.wall)) != nil else { return }
-        effects.append(.note(note))
-        recordsChanged(now, &effects)
+        turn.log(note)
+        recordsChanged()
     }
 
     /// The records in force whose keys have this prefix. They are unsorted, so that a long list can be sorted off the
@@ -143,9 +140,7 @@ extension Node {
     /// The outcome is committed before the client's 250, so every later owner of the journal obeys it, whatever its version.
     ///
     /// - Parameter content: The message content after the submission's `prefix`; for a streamed message, only the header.
-    mutating func bounceSuppressed(
-        of key: MessageKey, _ submission: Submission, content: [UInt8], _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func bounceSuppressed(of key: MessageKey, _ submission: Submission, content: [UInt8]) {
         let (prefix, stored) = (submission.prefix, submission.suppressions)
         guard submission.suppressedRecipients != nil || configuration.suppressions.check == .auto && maySuppress(stored)
         else { return }
@@ -165,9 +160,7 @@ extension Node {
         settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         let journal = queue[key].journal
         let acceptEnd = journals.end(of: journal)
-        write(
-            settlement, original: Array((prefix + content).prefix(settlement.quotedLimit(queue[settlement.message]))),
-            now, &effects)
+        write(settlement, original: Array((prefix + content).prefix(settlement.quotedLimit(queue[settlement.message]))))
         journals.commitTogether(from: acceptEnd, in: journal)
     }
 }

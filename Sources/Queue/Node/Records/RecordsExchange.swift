@@ -30,12 +30,12 @@ struct RecordsExchange: Sendable {
 
     /// Responds to the writes that a majority has stored.
     mutating func confirmWrites(
-        _ records: ClusterRecords, known: Set<ReplicaID>, alive: Set<ReplicaID>, _ effects: inout [NodeEffect]
+        _ records: ClusterRecords, known: Set<ReplicaID>, alive: Set<ReplicaID>, _ turn: inout Turn
     ) {
         writes.removeAll { write in
             let voters = write.ignoresDeadNodes ? known.intersection(alive) : known
             guard records.isHeld(write.version, byMajorityOf: voters) else { return false }
-            effects.append(.recorded(write.ticket, refused: nil))
+            turn.emit(.recorded(write.ticket, refused: nil))
             return true
         }
     }

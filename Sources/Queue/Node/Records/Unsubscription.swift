@@ -51,7 +51,7 @@ extension Node {
             of: addresses, list: list, user: user, includingErased: includingErased)
     }
 
-    mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ now: Now) -> Bool {
+    mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions) -> Bool {
         !stored.isEmpty
             && shared.suppressions.index.unsubscriptionKeys(of: position, queue[key]).contains {
                 stored.records[$0]?.isVisible(at: now.wall) == true

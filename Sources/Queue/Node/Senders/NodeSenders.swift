@@ -24,13 +24,13 @@ extension Node {
         return repetition
     }
 
-    mutating func count(_ repetition: Repetition, of key: MessageKey, _ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func count(_ repetition: Repetition, of key: MessageKey) {
         let (user, client) = (queue[key].userName, queue[key].clientAddress)
         shared.senders.count(
             repetition, origin: queue[key].originKey,
             sender: { configuration.senderReputation.scope(user: user, client: client) },
             nodes: cluster.otherNodes.count + 1, at: now)
-        holdSenders(now, &effects)
+        holdSenders()
     }
 
     /// Adds a piece to the stream's `ContentSketch`, before the recipients are known. Call this before appending the piece.
@@ -47,7 +47,7 @@ extension Node {
 
     /// Counts a transaction's recipients as tried, whatever their replies. Otherwise an outage that defers the valid recipients
     /// would raise the bounce rate.
-    mutating func countTried(_ handed: LaneConnection.Handed, of key: MessageKey, _ now: Now) {
+    mutating func countTried(_ handed: LaneConnection.Handed, of key: MessageKey) {
         var tried = handed.recipients.count
         if !configuration.recipients.archive.isEmpty {
             tried -= handed.recipients.count {
@@ -63,40 +63,35 @@ extension Node {
             .init(scope: watched(key), time: time, counts: .init(tried: tried, first: first)), key: hash, at: now)
     }
 
-    mutating func countBounce(
-        to address: Address, of job: JobKey, isDomainDead: Bool = false, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func countBounce(to address: Address, of job: JobKey, isDomainDead: Bool = false) {
         let key = queue.jobs[job].message
-        guard blamesSender(address, queue.jobs[job].provider, now) else { return }
+        guard blamesSender(address, queue.jobs[job].provider) else { return }
         shared.senders.report(
             .init(
                 scope: watched(key), time: now.wall.unixSeconds, counts: .init(bounced: 1),
                 categories: queue[key].categories, deadDomain: isDomainDead ? address.destinationKey : nil),
             accepted: queue[key].accepted,
             at: now)
-        holdSenders(now, &effects)
+        holdSenders()
     }
 
     /// Counts a complaint, or a late hard bounce.
-    mutating func countReport(
-        _ event: FeedbackEvent, _ provider: ProviderID, isDomainDead: Bool = false, _ now: Now,
-        _ effects: inout [NodeEffect]
-    ) {
+    mutating func countReport(_ event: FeedbackEvent, _ provider: ProviderID, isDomainDead: Bool = false) {
         guard let sentAt = event.sentAt,
             let sender = configuration.senderReputation.scope(user: event.user, client: event.client),
-            blamesSender(event.recipient, provider, now)
+            blamesSender(event.recipient, provider)
         else { return }
         let entry = SenderWatch.Entry(
             scope: shared.senders.scope(of: sender, journal: event.journal, sentAt: sentAt), time: sentAt.unixSeconds,
             counts: event.kind == .complained ? .init(complained: 1) : .init(bounced: 1), categories: event.categories,
             deadDomain: isDomainDead ? event.recipient.destinationKey : nil)
         shared.senders.report(entry, accepted: event.message?.ulid.time ?? sentAt, at: now)
-        holdSenders(now, &effects)
+        holdSenders()
     }
 
-    private func blamesSender(_ address: Address, _ provider: ProviderID, _ now: Now) -> Bool {
+    private func blamesSender(_ address: Address, _ provider: ProviderID) -> Bool {
         watchesSenders && !configuration.recipients.isArchive(address)
-            && outage(at: provider == .other ? address.domainKey : router.providers.name(provider), now) == nil
+            && outage(at: provider == .other ? address.domainKey : router.providers.name(provider)) == nil
     }
 
     private func watched(_ key: MessageKey) -> SenderScope? {
@@ -108,31 +103,31 @@ extension Node {
     // MARK: Sharing, and volume
 
     /// Once per heartbeat: publishes this node's counts and applies holds. Every ten seconds it also checks for unusual volume.
-    mutating func reviewSenders(_ now: Now, _ effects: inout [NodeEffect]) {
+    mutating func reviewSenders() {
         let nodes = cluster.otherNodes.count + 1
         if let value = shared.senders.publish(incarnation: configuration.incarnation, nodes: nodes, at: now) {
             cluster.describe(SenderGossip.record, value)
         }
-        holdSenders(now, &effects)
+        holdSenders()
         guard shared.senders.beginReview(at: now.instant) else { return }
         for (sender, count) in shared.senders.volumes where count >= UsualVolume.leastUnusual {
-            guard let usual = usualVolume(of: sender, now), usual.isExceeded(by: count, at: now.wall) else { continue }
+            guard let usual = usualVolume(of: sender), usual.isExceeded(by: count, at: now.wall) else { continue }
             let reason = "\(count) recipients in this hour, against at most \(usual.peak) before"
             shared.senders.find(sender, reason, isSevere: false, at: now)
         }
         let volumes = shared.senders.expire(at: now)
-        if !volumes.isEmpty, clock.isAgreed { store(volumes, now, &effects) }
+        if !volumes.isEmpty, clock.isAgreed { store(volumes) }
     }
 
-    private func usualVolume(of sender: SenderScope, _ now: Now) -> UsualVolume? {
+    private func usualVolume(of sender: SenderScope) -> UsualVolume? {
         shared.records.value(UsualVolume.key(sender), at: now.wall).flatMap { UsualVolume($0) }
     }
 
-    private mutating func store(_ volumes: [SenderScope: Int], _ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func store(_ volumes: [SenderScope: Int]) {
         var room = SenderWatch.maximumSenders - shared.records.count(ofKind: UsualVolume.kind, at: now.wall)
         var writes: [RecordWrite] = []
         for (sender, count) in volumes.sorted(by: { $0.value > $1.value }) {
-            let (key, old) = (UsualVolume.key(sender), usualVolume(of: sender, now))
+            let (key, old) = (UsualVolume.key(sender), usualVolume(of: sender))
             var new = old ?? UsualVolume(count, at: now.wall)
             new.add(hour: count, at: now.wall)
             if old == nil { room -= 1 }
@@ -140,12 +135,12 @@ extension Node {
             writes.append(RecordWrite(key: key, value: new.value, expiry: now.wall + UsualVolume.memory * 2))
         }
         // If the records are full, status reports `records-full`.
-        if !writes.isEmpty, (try? shared.records.set(writes, at: now.wall)) != nil { recordsChanged(now, &effects) }
+        if !writes.isEmpty, (try? shared.records.set(writes, at: now.wall)) != nil { recordsChanged() }
     }
 
     // MARK: Holds and warnings
 
-    private mutating func holdSenders(_ now: Now, _ effects: inout [NodeEffect]) {
+    private mutating func holdSenders() {
         if mayWrite(4) { shared.senders.allowNarrowScopes() }
         while let (scope, reason) = shared.senders.takeHold(at: now) {
             // The finding stays a warning if older nodes would ignore a hold rule, or if there are too many rules already.
@@ -155,7 +150,7 @@ extension Node {
             // A broadcast that has finished has no mail to hold.
             if let id = scope.broadcast.flatMap({ ULID(text: $0) }), journals[JournalID(id)] == nil { continue }
             let rule = MailRule(.sender(scope), .hold, by: Node.ownName, reason: reason, at: now.wall)
-            if (try? shared.records.set([rule.write], at: now.wall)) != nil { recordsChanged(now, &effects) }
+            if (try? shared.records.set([rule.write], at: now.wall)) != nil { recordsChanged() }
         }
     }
 

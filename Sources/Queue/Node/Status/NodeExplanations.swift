@@ -84,9 +84,7 @@ extension Node {
 
     /// Clears an upstream's bad reputation on all nodes, and retries the mail that waits for it. A nil upstream or
     /// provider means all of them.
-    mutating func resetTrust(
-        of upstream: String?, at provider: String?, _ now: Now, _ effects: inout [NodeEffect]
-    ) {
+    mutating func resetTrust(of upstream: String?, at provider: String?) {
         var id: ProviderID?
         if let provider {
             guard let known = router.providers.find(nameOrDomain: provider) else { return }
@@ -97,10 +95,10 @@ extension Node {
             outbound.lanes[index].sites.reset()
             waits.upstreams.endWaits(for: index, now)
             guard id == nil else { continue }
-            resetConfirmations(of: index, now, &effects)
+            resetConfirmations(of: index)
             checks.reset(index)
             router.monitor.probeNow(index, at: now.instant)
-            probe(index, now, &effects)
+            probe(index)
         }
     }
 }

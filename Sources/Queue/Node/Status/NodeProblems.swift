@@ -36,7 +36,7 @@ extension Node {
                     effect: "no mail is accepted (452)", baton: "accepts mail again as messages leave the queue",
                     you: "find out why they are queued: baton queue summary --by upstream"))
         }
-        problems += storage.damage.problems(at: present.instant)
+        problems += storage.damage.problems(at: now.instant)
         problems += quarantine.problems + shared.records.problems
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(

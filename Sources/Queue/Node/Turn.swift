@@ -1,0 +1,38 @@
+internal import Cluster
+internal import Primitives
+
+/// The time of the event that a node is handling, and the effects that it has decided on so far.
+struct Turn: Sendable {
+    private(set) var now: Now
+    private(set) var effects: [NodeEffect] = []
+    private var nextTicket: UInt64 = 1
+    private let mutations: Set<Mutation>
+
+    init(at now: Now, mutations: Set<Mutation> = []) {
+        self.now = now
+        self.mutations = mutations
+    }
+
+    /// Whether this safety check is disabled. Only tests and `ops/mutants` disable any.
+    func has(_ mutation: Mutation) -> Bool {
+        ClusterSettings.canLeaveOutGuards && !mutations.isEmpty && mutations.contains(mutation)
+    }
+
+    /// A ticket for an effect that the host answers.
+    mutating func makeTicket() -> Ticket {
+        nextTicket += 1
+        // The highest bit distinguishes the node's own tickets from the host's, which count from 1.
+        return Ticket(nextTicket | 1 << 63)
+    }
+
+    mutating func advance(to time: Now) { now = time }
+
+    /// Borrows the host's array for one event, or gives it back. That saves an allocation and a copy.
+    mutating func exchange(_ buffer: inout [NodeEffect]) { swap(&effects, &buffer) }
+
+    mutating func emit(_ effect: consuming NodeEffect) { effects.append(effect) }
+
+    mutating func log(_ event: consuming Note) { emit(.note(event)) }
+
+    mutating func send(_ message: Cluster.Message, to peer: ReplicaID) { emit(.cluster(.send(peer, message))) }
+}

@@ -35,13 +35,31 @@ package struct Node: ~Copyable, Sendable {
     var now: Now { turn.now }
     var clock: ClockState
 
-    // The node's components, in the order in which a message passes through them.
-    package var inbound: Inbound
+    // Acceptance.
+    var arrivals = Arrivals()
+    var duplicates: Deduplicator
+    /// Usage counters for client limits. The host updates and queries them.
+    package var clients = ClientBook()
+    var senders: SenderWatch
+
+    // Journals and their copies.
     var journals = JournalTable()
-    var storage = Storage()
     var cluster: ClusterNode
     var peers = SeenPeers()
     var members = Members()
+    var versions: ClusterVersion
+    var healer = Healer()
+    var pastCommits = PastCommits()
+
+    // The disk.
+    var recovery = Recovery()
+    var damage = Damage()
+    var diskSpace = DiskSpace()
+    var diskWatch = DiskWatch()
+    var diskStalls = DiskStalls()
+    var compactor = Compactor()
+
+    // The queue, and delivery.
     var queue = MessageQueue()
     var kept = KeptMail()
     var waits: Waits
@@ -49,7 +67,17 @@ package struct Node: ~Copyable, Sendable {
     var outbound: Outbound
     var egress = Egress()
     var transfers = Transfers()
-    var shared: SharedState
+
+    // What all nodes share, and what this one derives from it.
+    var records: ClusterRecords
+    var recordsExchange: RecordsExchange
+    var sharing: RoutingShare
+    var rules = MailRules()
+    var quarantined = QuarantineState()
+    var suppressions: SuppressionList
+    var outages = ProviderOutages()
+
+    // Health.
     var statistics = Statistics()
     var flow = RecentFlow()
     var droppedReports = DroppedReports()
@@ -64,8 +92,13 @@ package struct Node: ~Copyable, Sendable {
         identifiers = ULIDGenerator(seed: configuration.seed ^ 0x5bd1_e995)
         began = now.instant
         turn = Turn(at: now, mutations: configuration.mutations)
-        inbound = Inbound(repeats: WaitingRepeats(at: now.instant), keys: KeyLookups(me: configuration.replica))
-        shared = SharedState(configuration, at: now.instant)
+        duplicates = Deduplicator(me: configuration.replica, at: now.instant)
+        senders = SenderWatch(at: now.instant)
+        versions = ClusterVersion(configuration.versions)
+        records = ClusterRecords(me: configuration.replica)
+        recordsExchange = RecordsExchange(at: now.instant)
+        sharing = RoutingShare(at: now.instant)
+        suppressions = SuppressionList(countedAt: now.instant)
         cluster = ClusterNode(settings: ClusterSettings(configuration), at: now.instant)
         router = Router(
             upstreams: configuration.upstreams, routes: configuration.routes,
@@ -88,53 +121,54 @@ package struct Node: ~Copyable, Sendable {
         if let step = clock.observe(now) {
             waits.review.recordClockStep(queue)
             turn.log(.clockStepped(by: step))
-            shared.records.noteClockStep()
+            records.noteClockStep()
             applyRecords()
         }
         switch event {
         case .cluster(.received(.recordsDigest(let digest), from: let peer, _)):
-            recordsDigestReceived(digest, from: peer)
+            recordsExchange.digestReceived(digest, from: peer, cluster, &records, peers, &turn)
         case .cluster(.received(.recordsDelta(let delta), from: let peer, _)):
             recordsDeltaReceived(delta, from: peer)
         case .cluster(.received(.maybeTaken(let fingerprints, let accepter), from: let peer, _)):
-            acceptsReported(fingerprints, by: accepter, from: peer)
+            duplicates.acceptsReported(fingerprints, by: accepter, from: peer, journals, cluster, &turn)
         case .cluster(.received(.taken(let journal, let messages), _, _)):
             acceptsConfirmed(messages, in: journal)
-        case .cluster(.received(.findKey(let key), from: let peer, _)): findKey(key, for: peer)
+        case .cluster(.received(.findKey(let key), from: let peer, _)):
+            duplicates.findKey(key, for: peer, journals, cluster, &turn)
         case .cluster(.received(.unknownKey(let key), from: let peer, _)): keyNotFound(key, at: peer)
         case .cluster(.versionActive(let version)): versionHeard(version)
         case .cluster(.disconnected(let peer, let end)):
-            inbound.accepts.doubt(peer)
+            duplicates.accepts.doubt(peer)
             run(.disconnected(peer, end))
-            lostConnection(to: peer, end)
+            duplicates.lostConnection(to: peer, end, journals, cluster, &turn)
             reviewKeyDirectory()
         case .cluster(.greeted(let peer, let incarnation)):
             // The peer's previous process may have died without closing its connection.
-            if cluster.isRestart(peer, incarnation) { inbound.accepts.doubt(peer) }
-            inbound.reports.recordReturn(of: peer)
+            if cluster.isRestart(peer, incarnation) { duplicates.accepts.doubt(peer) }
+            duplicates.reports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
-            shared.routing.next = now.instant
+            sharing.next = now.instant
             run(.greeted(peer, incarnation: incarnation))
         case .cluster(let event):
-            if case .stored = event { storage.watch.hasProgressed = true }
+            if case .stored = event { diskWatch.hasProgressed = true }
             run(event)
-            if case .received(.pulse, _, _) = event { checkReplicaSpace() }
+            if case .received(.pulse, _, _) = event { journals.checkReplicaSpace(cluster) }
             if case .received(.pulseReply, _, _) = event, !members.hasMajority || peers.alive.isEmpty {
                 watchPeers()
             }
         case .scanned(let journal, let scan, let frames, let isLast):
             scanned(journal, scan, frames, isLast: isLast)
         case .compacted(let journal, let end, let failure):
-            compacted(journal, upTo: end, failure: failure)
+            compactor.compacted(journal, upTo: end, failure: failure, &journals, cluster, diskSpace, &turn)
         case .eventsCollected(let journal, let end): eventsCollected(in: journal, upTo: end)
         case .compactJournals: compactPromptly(ownedOnly: false)
         case .compactOwnedJournals: compactPromptly(ownedOnly: true)
-        case .recordsStored(let version): recordsStored(version)
+        case .recordsStored(let version): recordsExchange.recordsStored(version, cluster, &records, peers, &turn)
         case .diskMarked(let version): diskMarked(version)
         case .diskFull:
-            storage.watch.lastFull = now.instant
+            diskWatch.lastFull = now.instant
             setDiskLow(true)
-        case .diskSpace(let free, let total): diskSpace(free: free, total: total)
+        case .diskSpace(let free, let total): diskMeasured(free: free, total: total)
         case .unreadable(let journal, let message, let reason):
             unreadable(journal, message, reason)
         case .contentRead(let ticket, let bytes): contentRead(ticket, bytes)
@@ -153,7 +187,7 @@ package struct Node: ~Copyable, Sendable {
         case .connectionClosed(let connection): connectionClosed(connection)
         case .connectionSilent(let connection): connectionSilent(connection)
         case .transactionProgressed(let connection): outbound.update(connection) { $0.lastProgress = turn.now.instant }
-        case .connectionExpired(let connection): retire(connection)
+        case .connectionExpired(let connection): outbound.retire(connection, &queue, &router, &turn)
         case .feedback(let event): feedbackReceived(event)
         case .claim(let ticket, let claim): decide(claim, ticket)
         case .eraseKept(let id): eraseKept(id)
@@ -177,7 +211,7 @@ package struct Node: ~Copyable, Sendable {
         case .tick: tick()
         }
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations() }
-        if inbound.repeats.beginReview(at: now.instant) { reviewRepeats() }
+        if duplicates.repeats.beginReview(at: now.instant) { reviewRepeats() }
         switch state {
         case .draining, .drained, .stalled: handOver()
         case .serving where journals.current == nil && journals.upcoming == nil: moveOn()
@@ -189,51 +223,37 @@ package struct Node: ~Copyable, Sendable {
     /// because a non-mutating call would copy the replica state.
     package mutating func nextDeadline() -> Instant? {
         var next: Instant?
-        func consider(_ at: Instant?) {
-            if let at, next.map({ at < $0 }) ?? true { next = at }
-        }
-        consider(inbound.arrivals.uncommitted.first?.deadline)
-        consider(inbound.repeats.nextDeadline)
-        consider(inbound.keys.nextDeadline)
-        consider(inbound.reports.nextDeadline)
-        guard storage.recovery.isOver else { return next }
-        consider(cluster.deadline(at: now.instant))
-        if draining.isPaused { consider(now.instant) }
+
+        next.bringForward(to: arrivals.uncommitted.first?.deadline)
+        next.bringForward(to: duplicates.nextDeadline)
+        guard recovery.isOver else { return next }
+        next.bringForward(to: cluster.deadline(at: now.instant))
+        if draining.isPaused { next.bringForward(to: now.instant) }
         guard state == .serving else { return next }
-        consider(queue.nextDue)
-        consider(waits.upstreams.nextDeadline(at: now.instant))
-        consider(kept.nextReview)
-        consider(stallDeadline)
-        if !waits.review.isDone || waits.stalled.left > 0 { consider(now.instant) }
-        consider(waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : now.instant)
-        for index in outbound.lanes.indices {
-            consider(nextProbe(index))
-            if outbound.lanes[index].isDirect { consider(directDeadline(index)) }
-            consider(outbound.lanes[index].retriesPausedUntil)
-            if outbound.lanes[index].isPaused { consider(now.instant) }
-            if outbound.lanes[index].hasReady() { consider(router.monitor.health[index].holdOpeningUntil) }
-            // A rate-limited job whose wait has already ended is waiting for a connection, so it needs no deadline.
-            if let at = outbound.lanes[index].nextPaced(), at > now.instant { consider(at) }
-            consider(outbound.nextIdleTimeout(index)?.at)
-        }
-        consider(sharingDeadline)
-        consider(router.limits.nextDeadline(at: now.instant))
+        next.bringForward(to: queue.nextDue)
+        next.bringForward(to: waits.upstreams.nextDeadline(at: now.instant))
+        next.bringForward(to: kept.nextReview)
+        next.bringForward(to: stallDeadline)
+        if !waits.review.isDone || waits.stalled.left > 0 { next.bringForward(to: now.instant) }
+        next.bringForward(to: waits.destinations.failedProbes.isEmpty ? waits.destinations.nextProbe : now.instant)
+        next.bringForward(to: outbound.nextDeadline(router, now))
+        next.bringForward(to: sharing.nextDeadline(router, cluster))
+        next.bringForward(to: router.limits.nextDeadline(at: now.instant))
         return next
     }
 
     mutating func tick() {
         draining.released = 0
         run(.tick)
-        checkReplicaSpace()
+        journals.checkReplicaSpace(cluster)
         watchPeers()
         watchDisks()
-        storage.pastCommits.sample(cluster, at: now.instant)
+        pastCommits.sample(cluster, at: now.instant)
         exchangeRecords()
         shareRouting()
         reviewEgress()
         expireAccepts()
-        doubtSilentPeers()
-        inbound.reports.tick(at: now.instant)
+        duplicates.tick(journals, cluster, &turn)
         expireKeyLookups()
         if cluster.sweptAt == now.instant { reviewKeyDirectory() }
         reviewCompaction()
@@ -251,8 +271,8 @@ package struct Node: ~Copyable, Sendable {
         beginDueTries()
         for lane in outbound.lanes.indices {
             outbound.lanes[lane].tick(at: now.instant)
-            probe(lane)
-            closeIdle(lane)
+            outbound.probe(lane, queue, &router, state, &random, &turn)
+            outbound.closeIdle(lane, &queue, &router, &turn)
             pump(lane)
         }
     }

@@ -1,4 +1,6 @@
 package import Cluster
+internal import Crashes
+internal import Journal
 package import Primitives
 package import Routing
 package import SMTP
@@ -71,6 +73,57 @@ package struct NodeConfiguration: Hashable, Sendable {
         self.upstreams = upstreams
         self.routes = routes
         self.seed = seed
+    }
+
+    /// The From address of reports, also used in MAIL at upstreams that refuse the null reverse-path.
+    var senderOfReports: Address {
+        Address(parsed: Array((bounces.from ?? "postmaster@\(hostname)").utf8))
+    }
+
+    /// Converts a retry time to this process's clock. The node that wrote the time may have a different wall clock, so the wait is
+    /// capped at the interval that it chose, and at the longest retry interval.
+    func dueInstant(_ due: WallTime?, decidedAt: WallTime? = nil, _ now: Now) -> Instant {
+        guard let due else { return now.instant }
+        let longest = (retry.max() ?? .hours(1)) * 1.1
+        return now.instant + max(.zero, min(due - max(now.wall, decidedAt ?? now.wall), longest))
+    }
+
+    var checksAtSubmission: Bool {
+        suppressions.check == .auto || suppressions.check == .rcpt
+    }
+
+    /// Whether to check suppressions before each try. That includes resends, which may come hours after the check at submission,
+    /// and Baton's own reports, which have had no such check.
+    func checksSuppressionsAtTry(_ key: MessageKey, _ queue: borrowing MessageQueue) -> Bool {
+        suppressions.check == .routing
+            || (queue[key].wasResent || queue[key].isOwnReport) && suppressions.check != .off
+    }
+
+    func matched(_ route: Int, _ router: Router) -> RouteExplanation.Matched {
+        guard let position = router.position(ofRoute: route) else { return .none }
+        let first = bounces.upstreams.isEmpty ? 0 : 1
+        if position < first { return .bounces }
+        return position - first < routes.count ? .configured(position - first) : .none
+    }
+
+    /// The retry interval after this many tries on a route, with ±10 % jitter.
+    ///
+    /// - Parameter age: The message's age. It caps the interval, so that extra tries, as after a reload, do not lengthen the wait.
+    func retryWait(tries: UInt32, age: Duration, route: Int?, _ router: Router, _ random: inout SeededRandom)
+        -> Duration
+    {
+        let steps = route.flatMap { router.retry(route: $0) } ?? retry
+        var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)
+        for next in steps.prefix(Int(tries)).dropFirst() {
+            earliest += step * 0.9
+            if age < earliest { break }
+            step = next
+        }
+        return step * (0.9 + 0.2 * random.fraction())
+    }
+
+    var drainingReply: Reply {
+        Reply(421, 4, 3, 2, "\(hostname) is shutting down, try again or another server")
     }
 }
 

@@ -108,6 +108,15 @@ package struct ContentReference: Sendable {
 
     /// The content's length in bytes, in wire form.
     package var count: UInt64 { runs.reduce(0) { $0 + UInt64($1.count) } }
+
+    /// Up to `limit` bytes of the first run; nil unless that is in memory.
+    func cachedPrefix(_ limit: Int) -> [UInt8]? {
+        guard let frame, let run = runs.first, run.offset >= frameOffset,
+            run.offset - frameOffset + UInt64(run.count) <= UInt64(frame.count)
+        else { return nil }
+        let start = Int(run.offset - frameOffset)
+        return Array(frame[start..<start + min(Int(run.count), limit)])
+    }
 }
 
 /// An occurrence that the host logs (`logs.md`, 'Log lines').

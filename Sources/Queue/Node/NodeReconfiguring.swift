@@ -42,16 +42,16 @@ extension Node {
         if router.upstreams.count > outbound.lanes.count {
             for upstream in router.upstreams.dropFirst(outbound.lanes.count) { addLane(upstream) }
             // Read all gossip again, because peers may already have reported on the new upstreams.
-            shared.routing.heard = [:]
+            sharing.heard = [:]
         }
         for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
-            renewConnections(of: lane)
+            outbound.renewConnections(of: lane, &queue, &router, &turn)
             router.monitor.settingsChanged(of: lane, at: now.instant)
             checks.reset(lane)
         }
         // Read the cluster records again, because some may concern new upstreams and limits.
-        shared.routing.recordsRead = [:]
+        sharing.recordsRead = [:]
         applyRecords()
         for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
         waits.review.recordRouteChange(queue)
@@ -63,11 +63,4 @@ extension Node {
         waits.stalled.addUpstream()
     }
 
-    /// Retires the connections that were opened with the previous settings.
-    private mutating func renewConnections(of lane: Int) {
-        var all: [SlabKey] = []
-        outbound.connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
-        for key in all { retire(ConnectionID(key)) }
-        outbound.takeBackAhead(lane, &turn)
-    }
 }

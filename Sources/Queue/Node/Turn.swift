@@ -36,3 +36,10 @@ struct Turn: Sendable {
 
     mutating func send(_ message: Cluster.Message, to peer: ReplicaID) { emit(.cluster(.send(peer, message))) }
 }
+
+extension Instant? {
+    /// Keeps the earlier of two deadlines. Nil means none.
+    mutating func bringForward(to other: Instant?) {
+        if let other, map({ other < $0 }) ?? true { self = other }
+    }
+}

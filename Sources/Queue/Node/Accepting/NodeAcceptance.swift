@@ -7,31 +7,25 @@ package import SMTP
 
 /// Accepts mail: admission control, complete submissions, and large messages that are streamed.
 extension Node {
-    /// The longest `accept` frame, in bytes. It is below `maximumAcceptBody` to leave room for the subject that a trace file adds.
-    private var acceptLimit: Int { mayWrite(3) ? 4_000_000 : FrameHeader.maximumBody }
 
     /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
     package mutating func admission(at now: Now) -> Reply? {
-        state == .draining || state == .drained ? drainingReply : room()
+        state == .draining || state == .drained ? configuration.drainingReply : room()
     }
 
     /// Like `admission`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
-    private mutating func roomForRest() -> Reply? { state == .drained ? drainingReply : room() }
-
-    private var drainingReply: Reply {
-        Reply(421, 4, 3, 2, "\(configuration.hostname) is shutting down, try again or another server")
-    }
+    private mutating func roomForRest() -> Reply? { state == .drained ? configuration.drainingReply : room() }
 
     private mutating func room() -> Reply? {
         if configuration.upstreams.isEmpty {
             return Reply(451, 4, 3, 5, "No upstream is configured: set upstreams in baton.json5, then reload it")
         }
-        if storage.disk.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
-        if storage.watch.isStalled || state == .stalled {
+        if diskSpace.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
+        if diskWatch.isStalled || state == .stalled {
             return Reply(451, 4, 3, 2, "The disk is not responding, try again later or another server")
         }
         let isCutOff = isInMinority && mayWrite(4) && !has(.minorityAccepts)
-        guard !isCutOff, let current = journals.current, isActive(current) else {
+        guard !isCutOff, let current = journals.current, cluster.isActive(current) else {
             return Reply(451, 4, 3, 2, "Too few cluster nodes are reachable, try again later")
         }
         if !journals.hasRoom { return Reply(452, 4, 3, 1, "Disk space is low on other cluster nodes, try again later") }
@@ -49,31 +43,26 @@ extension Node {
     /// Starts receiving a large message. Returns nil if no mail can be accepted now.
     package mutating func beginStream(at now: Now) -> StreamID? {
         guard roomForRest() == nil, let current = journals.current else { return nil }
-        let stream = inbound.arrivals.begin(in: current)
+        let stream = arrivals.begin(in: current)
         journals[current]?.openStreams += 1
         return stream
     }
 
     mutating func streamed(_ stream: StreamID, _ bytes: [UInt8]) {
-        guard let journal = inbound.arrivals.streams[stream]?.journal else {
+        guard let journal = arrivals.streams[stream]?.journal else {
             turn.emit(.streamLost(stream))
             return
         }
-        let end = append(.body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)))
-        if mayBounceSuppressed() { inbound.arrivals.keepHeader(in: bytes, of: stream) }
-        if watchesSenders { sketch(bytes, of: stream) }
-        inbound.arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
+        let end = journals.append(.body(stream, bytes), to: journal, then: .piece(stream, bytes: UInt64(bytes.count)))
+        if suppressions.mayBounceSuppressed(records, configuration) { arrivals.keepHeader(in: bytes, of: stream) }
+        if watchesSenders { senders.sketch(bytes, of: stream, &arrivals) }
+        arrivals.append(ContentPiece(ofLast: bytes.count, before: end), to: stream)
     }
 
     mutating func streamAborted(_ stream: StreamID) {
-        guard let arriving = inbound.arrivals.end(stream) else { return }
-        abort(stream, in: arriving.journal)
+        guard let arriving = arrivals.end(stream) else { return }
+        journals.abort(stream, in: arriving.journal)
         endStream(in: arriving.journal)
-    }
-
-    private mutating func abort(_ stream: StreamID, in id: JournalID) {
-        append(.abort(stream), to: id, then: .nothing)
-        journals[id]?.usage.discardStream()
     }
 
     mutating func endStream(in id: JournalID) {
@@ -82,12 +71,13 @@ extension Node {
     }
 
     mutating func submitted(_ ticket: Ticket, _ submission: Submission) {
-        if let refusal = roomForRest() ?? suspensionReply(for: submission) ?? submission.recipientCountReply {
+        if let refusal = roomForRest() ?? rules.suspensionReply(for: submission, now) ?? submission.recipientCountReply
+        {
             if case .streamed(let stream) = submission.content { streamAborted(stream) }
             turn.emit(.answer(ticket, .refused(refusal)))
             return
         }
-        if beginKeyLookup(ticket, submission) { return }
+        if duplicates.beginKeyLookup(ticket, submission, &turn) { return }
         if !isRepeated(ticket, submission) { accept(ticket, submission) }
     }
 
@@ -100,7 +90,7 @@ extension Node {
         }
         var record = AcceptRecord(submission, at: now.wall)
         let key: MessageKey
-        let repetition = watchesSenders ? findRepetition(in: submission) : nil
+        let repetition = watchesSenders ? senders.findRepetition(in: submission, arrivals, configuration) : nil
         if let repetition, mayWrite(4) { record.repeatedContent = repetition.content }
         do throws(EncodingTooLong) {
             switch submission.content {
@@ -111,7 +101,7 @@ extension Node {
                 key = try accept(&record, prefix: submission.prefix, content: content, in: current)
                 holdOrBounce(key, submission, content: content)
             case .streamed(let stream):
-                guard let arriving = inbound.arrivals.end(stream) else {
+                guard let arriving = arrivals.end(stream) else {
                     turn.emit(
                         .answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
                     return
@@ -125,11 +115,12 @@ extension Node {
         }
         queue[key].ticket = ticket
         let journal = queue[key].journal
-        if noteAccept(record, endingAt: journals.end(of: journal), in: journal) {
+        if duplicates.recordAccept(record, endingAt: journals.end(of: journal), in: journal, &journals, versions, turn)
+        {
             mark(record.id, in: journal, .twin)
         }
-        if inbound.suspects.take(abandoned: record.id) { submitterGone(record.id) }
-        inbound.arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
+        if duplicates.suspects.take(abandoned: record.id) { submitterGone(record.id) }
+        arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
         if has(.acceptBeforeCommit) { turn.emit(.answer(ticket, .queued(submission.id))) }
         rollIfFull()
         if let repetition { count(repetition, of: key) }
@@ -138,8 +129,8 @@ extension Node {
     @inline(__always)
     private mutating func holdOrBounce(_ key: MessageKey, _ submission: Submission, content: [UInt8]) {
         if let hold = submission.hold {
-            holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason)
-        } else if mayBounceSuppressed() {
+            journals.holdAtAcceptance(key, by: submission.clientAddress, reason: hold.reason, &queue, now)
+        } else if suppressions.mayBounceSuppressed(records, configuration) {
             bounceSuppressed(of: key, submission, content: content)
         }
     }
@@ -162,12 +153,12 @@ extension Node {
     private mutating func acceptInPieces(
         _ record: inout AcceptRecord, prefix: [UInt8], content: [UInt8], in id: JournalID
     ) throws(EncodingTooLong) -> MessageKey {
-        try checkLength(of: record)
-        let stream = inbound.arrivals.begin(in: id)
+        try versions.checkLength(of: record)
+        let stream = arrivals.begin(in: id)
         for start in stride(from: 0, to: content.count, by: Node.inlineLimit) {
             streamed(stream, Array(content[start...].prefix(Node.inlineLimit)))
         }
-        guard let arriving = inbound.arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
+        guard let arriving = arrivals.end(stream) else { preconditionFailure("the stream has just begun") }
         return try acceptStream(&record, arriving, stream, prefix: prefix)
     }
 
@@ -180,25 +171,20 @@ extension Node {
         var pieces: [ContentPiece] = []
         for start in stride(from: 0, to: max(1, prefix.count), by: Node.inlineLimit) {
             let bytes = Array(prefix[start...].prefix(Node.inlineLimit))
-            let end = append(.body(stream, bytes), to: id, then: .nothing)
+            let end = journals.append(.body(stream, bytes), to: id, then: .nothing)
             pieces.append(ContentPiece(ofLast: bytes.count, before: end))
         }
         pieces += arriving.pieces
         record.content = .pieces(stream, pieces)
         do {
-            try checkLength(of: record)
+            try versions.checkLength(of: record)
         } catch {
-            abort(stream, in: id)
+            journals.abort(stream, in: id)
             throw error
         }
         let key = insert(Message(record, in: id, runs: pieces, frame: journals.end(of: id), at: now), record)
-        append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)))
+        journals.append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)))
         return key
-    }
-
-    private func checkLength(of record: AcceptRecord) throws(EncodingTooLong) {
-        let length = Frame.bodyLength(of: .accept(record))
-        if length > acceptLimit { throw EncodingTooLong(length: length, limit: acceptLimit) }
     }
 
     mutating func insert(_ message: consuming Message, _ record: AcceptRecord) -> MessageKey {
@@ -208,7 +194,7 @@ extension Node {
         journals.add(key, size: size, to: journal, of: queue)
         guard !record.headerFields.isEmpty else { return key }
         if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.recordMarkedMail() }
-        if watchesSenders, !queue[key].categories.isEmpty { shared.senders.learn(record.categoryNames) }
+        if watchesSenders, !queue[key].categories.isEmpty { senders.learn(record.categoryNames) }
         return key
     }
 
@@ -221,17 +207,16 @@ extension Node {
         guard queue[key].unfinished > 0 || queue[key].ticket != nil else { return }
         statistics.counters.accepted += 1
         statistics.recent.add(.accepted, at: now.instant)
-        countFlow(of: key, now) { $0.accepted += 1 }
+        flow.count(of: key, queue, now) { $0.accepted += 1 }
         statistics.counters.acceptTime.record(now.instant - since)
         if let ticket = queue[key].ticket.take() {
             turn.emit(.answer(ticket, .queued(queue[key].id)))
         }
         let offset = queue[key].offset
         journals.withAnswered(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
-        if let name = note.key { announce(name, of: key) }
-        while let first = inbound.arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted
-        {
-            _ = inbound.arrivals.uncommitted.popFirst()
+        if let name = note.key { duplicates.announce(name, of: key, queue, cluster, &turn) }
+        while let first = arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted {
+            _ = arrivals.uncommitted.popFirst()
         }
         turn.log(.accepted(note, took: now.instant - since))
         // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
@@ -248,14 +233,14 @@ extension Node {
     /// Rejects submissions that were not committed in time, and appends a `cancel` frame so that they are never
     /// delivered.
     mutating func expireAccepts() {
-        while let first = inbound.arrivals.uncommitted.first, first.deadline <= now.instant {
-            _ = inbound.arrivals.uncommitted.popFirst()
+        while let first = arrivals.uncommitted.first, first.deadline <= now.instant {
+            _ = arrivals.uncommitted.popFirst()
             guard queue.contains(first.key), !queue[first.key].isCommitted,
                 let ticket = queue[first.key].ticket.take()
             else { continue }
             turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
-            inbound.accepts.forget(queue[first.key].id)
-            appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason)
+            duplicates.accepts.forget(queue[first.key].id)
+            journals.appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason, &queue, now)
         }
     }
 }

@@ -54,7 +54,7 @@ extension Node {
         var found: [ProducerStatus] = []
         for id in journals.all where mayProduce(into: id) {
             guard let producer = journals[id]?.producer, producer.uncommitted == 0 else { continue }
-            let window = producer.window.filter { isInFlight($0, now) }
+            let window = producer.window.filter { queue.isInFlight($0, now) }
             journals[id]?.producer.window = window
             let unfinished = journals.unfinishedCount(in: id)
             // Leave half of the queue's capacity for other mail, and half of a checkpoint's capacity for bounces.
@@ -64,28 +64,19 @@ extension Node {
             found.append(
                 ProducerStatus(
                     journal: id, cursor: producer.cursor, unfinished: unfinished, inFlight: window.count,
-                    room: max(0, room), isCollected: isCollected(id)))
+                    room: max(0, room), isCollected: journals.isCollected(id, records, turn)))
         }
         return found
     }
 
-    package func unfinishedMessages(in id: JournalID) -> [MessageID] { unfinished(in: id).map { queue[$0].id } }
+    package func unfinishedMessages(in id: JournalID) -> [MessageID] {
+        journals.unfinished(in: id, queue).map { queue[$0].id }
+    }
 
     /// Requires a fully read journal, so that the cursor is known, and a committed takeover, so that the cursor is final.
     private func mayProduce(into id: JournalID) -> Bool {
-        state == .serving && journals.hasProducer(id) && isActive(id) && !journals.isScanned(id)
+        state == .serving && journals.hasProducer(id) && cluster.isActive(id) && !journals.isScanned(id)
             && !transfers.isPaused(id)
-    }
-
-    private func isInFlight(_ key: MessageKey, _ now: Now) -> Bool {
-        queue.contains(key)
-            && queue[key].recipients.contains { recipient in
-                switch recipient.state {
-                case .busy, .stalled: true
-                case .waiting(let due): due <= now.instant
-                case .parked, .held, .finished: false
-                }
-            }
     }
 
     /// Whether the journal's messages must not be delivered now.
@@ -113,7 +104,7 @@ extension Node {
                 }
                 reached.value = message.cursor
             }
-            append(cursor, to: id, ticket)
+            journals.append(cursor, to: id, ticket, &queue)
         }
     }
 
@@ -145,28 +136,9 @@ extension Node {
         record.cursor = message.cursor
         let key = try accept(&record, prefix: submission.prefix, content: content, in: id)
         journals[id]?.producer.window.append(key)
-        if mayBounceSuppressed() { bounceSuppressed(of: key, submission, content: content) }
+        if suppressions.mayBounceSuppressed(records, configuration) {
+            bounceSuppressed(of: key, submission, content: content)
+        }
     }
 
-    private mutating func append(_ cursor: CursorRecord, to id: JournalID, _ ticket: Ticket) {
-        let wasPaused = journals.isPaused(id)
-        journals.setCursor(cursor, of: id)
-        journals[id]?.producer.uncommitted += 1
-        append(.cursor(cursor), to: id, then: .cursor(ticket))
-        guard wasPaused, !cursor.isPaused else { return }
-        for key in unfinished(in: id) { queue.schedule(key) }
-    }
-
-    /// Called when the journal's `open` frame is committed.
-    mutating func appendFirstCursor(to id: JournalID) {
-        guard let first = journals[id]?.producer.first.take() else { return }
-        append(first.cursor, to: id, first.ticket)
-    }
-
-    /// Appends the current cursor again, because compaction drops every cursor except the one directly before its checkpoint.
-    mutating func repeatCursor(of id: JournalID) {
-        guard let cursor = journals[id]?.producer.cursor, !has(.cursorForgotten) else { return }
-        // Repeat even an empty cursor, because a retained message may still carry an earlier one.
-        if journals[id]?.producer.isUsed == true { append(.cursor(cursor), to: id, then: .nothing) }
-    }
 }

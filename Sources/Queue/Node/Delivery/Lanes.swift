@@ -39,7 +39,4 @@ struct Lanes: ~Copyable, @unchecked Sendable {
         indices.reduce(0) { self[$1].isIdle ? $0 | 1 << Router.Mask($1) : $0 }
     }
 
-    func mask(of upstreams: [String]) -> Router.Mask {
-        upstreams.compactMap { index(of: $0) }.reduce(0) { $0 | Router.Mask.only($1) }
-    }
 }

@@ -11,9 +11,6 @@ extension Node {
 
     /// The most jobs that one call of `assignJob` moves to the retry queue.
     private static let maximumMovedToRetries = 1000
-    /// The remainder of a split job is divided into jobs of at most this many transactions, because each later split copies all of
-    /// a job's remaining recipients.
-    private static let transactionsPerJob = 32
 
     /// Assigns ready jobs to connections: first to idle ones, then by opening new ones, then by pipelining.
     mutating func pump(_ lane: Int) {
@@ -22,7 +19,7 @@ extension Node {
         // deadline.
         let health = router.monitor.checkConnections(to: lane, at: now.instant)
         guard health.isUsable, !outbound.lanes[lane].isPaused else { return }
-        if !outbound.lanes[lane].isDirect { releasePaced(lane) }
+        if !outbound.lanes[lane].isDirect { outbound.releasePaced(lane, &queue, &router, &waits, now) }
         let share = router.limits.connections(upstream: lane, at: now.instant)
         // Close connections beyond this node's share of the cluster's limit, but let a new connection send one message first. With
         // a slow greeting, the share could otherwise move to another node before any connection is ready, so no node delivers.
@@ -31,7 +28,9 @@ extension Node {
                 outbound.lanes[lane].pool.removeIdle(spare)
                 assignJob(to: spare)
             }
-            if let connection = outbound.connection(spare), connection.current == nil { close(spare) }
+            if let connection = outbound.connection(spare), connection.current == nil {
+                outbound.close(spare, &queue, &router, &turn)
+            }
         }
         if outbound.lanes[lane].isDirect {
             let mayOpen = health.mayOpen || outbound.lanes[lane].pool.open == 0
@@ -44,20 +43,7 @@ extension Node {
         }
         let allowed = min(health.connections, share)
         if share > 0, health.mayOpen || outbound.lanes[lane].pool.open == 0 {
-            // Close a used connection to make room for a job that needs a new one.
-            while outbound.lanes[lane].pool.open >= allowed,
-                outbound.lanes[lane].freshCount > outbound.lanes[lane].pool.connecting,
-                let used = outbound.lanes[lane].pool.idle.first
-            {
-                close(used)
-            }
-            while outbound.lanes[lane].pool.open < allowed,
-                outbound.lanes[lane].pool.connecting < outbound.lanes[lane].reusableCount
-                    + outbound.lanes[lane].freshCount
-            {
-                let job = outbound.lanes[lane].takeLastGreylisted()
-                open(lane, job: job)
-            }
+            outbound.openForReadyJobs(lane, allowed: allowed, &queue, &router, &turn)
         }
         // Do not pipeline above this node's share of connections: surplus connections can be closed only between transactions.
         guard (allowed...share).contains(outbound.lanes[lane].pool.open) else { return }
@@ -66,19 +52,6 @@ extension Node {
         {
             assignJob(to: connection)
         }
-    }
-
-    /// Opens a connection. If `job` was greylisted at this upstream, the connection uses the same source address.
-    @discardableResult
-    mutating func open(_ lane: Int, to target: DirectTarget? = nil, job: JobKey? = nil) -> ConnectionID {
-        let key = outbound.connections.insert(LaneConnection(lane: lane, isDirect: target != nil, at: now.instant))
-        outbound.lanes[lane].pool.beginConnecting()
-        reportConnections(lane)
-        let source = outbound.lanes[lane].sourceAddress(at: job.flatMap { queue.requiredSource(of: $0, lane) })
-        if source != nil { outbound.connections[key].openedFor = job }
-        turn.emit(
-            .connect(ConnectionID(key), upstream: outbound.lanes[lane].upstream.name, target: target, source: source))
-        return ConnectionID(key)
     }
 
     /// Starts the next ready job on a connection. If there is none, the connection becomes idle or pipelinable again.
@@ -98,7 +71,7 @@ extension Node {
             defer { mark.end() }
             if !router.monitor.refusedSenders.isEmpty, !outbound.lanes[lane].isDirect,
                 movedToRetries < Node.maximumMovedToRetries,
-                movesToRetries(key, lane)
+                outbound.movesToRetries(key, lane, &queue, &router, now)
             {
                 movedToRetries += 1
                 continue
@@ -111,22 +84,24 @@ extension Node {
                 for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
                 mayDowngrade: queue.jobs[key].mayDowngrade)
             {
-                queue.jobs[key].lacking |= isLackFinal(for: key, at: lane) ? .max : Router.Mask.only(lane)
+                queue.jobs[key].lacking |=
+                    outbound.isLackFinal(for: key, at: lane, queue, router) ? .max : Router.Mask.only(lane)
                 queue.jobs[key].lack = lack
-                leaveLane(key, lane)
+                outbound.leaveLane(key, lane, &queue, &router, now)
                 place(key)
                 continue
             }
-            guard isGranted(key, lane) else { continue }
+            guard outbound.reserveCapacity(key, lane, &queue, &router, &waits, now) else { continue }
             if queue.jobs[key].greylisting != nil, key != reserved, let source = queue.requiredSource(of: key, lane),
                 source != outbound.connections[id.key].source.localAddress
             {
                 if startOnIdleConnection(key, from: source, insteadOf: id) { continue }
-                return reconnect(id, for: key)
+                return outbound.reconnect(id, for: key, &queue, &router, &turn)
             }
             outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
             queue.jobs[key].hasToken = false
-            return transact(key, on: id)
+            let sender = outbound.lanes[lane].replacesNullSender ? configuration.senderOfReports : nil
+            return outbound.transact(key, on: id, reportSender: sender, &queue, &journals, &router, &turn)
         }
         outbound.putBack(id)
     }
@@ -137,104 +112,15 @@ extension Node {
         guard !waits.destinations.isEmpty || router.hasWindows else { return false }
         let provider = queue.jobs[key].provider
         let reserved = queue.jobs[key].hasToken ? outbound.lanes[lane].nextRecipients(of: key, queue) : nil
-        guard !waits.destinations.isEmpty && parkLimited(of: key) || router.hasWindows && takeBackLate(key)
+        guard
+            !waits.destinations.isEmpty && waits.parkLimited(of: key, &queue, router, &egress, now)
+                || router.hasWindows && waits.takeBackLate(key, &queue, router, now)
         else { return false }
         outbound.lanes[lane].count(-1, of: provider)
         if let reserved {
             router.limits.giveBack(upstream: lane, provider: provider, recipients: reserved, at: now.instant)
         }
         return true
-    }
-
-    /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
-    /// wait behind a series of rejections. Returns true if it did.
-    private mutating func movesToRetries(_ key: JobKey, _ lane: Int) -> Bool {
-        guard !queue.jobs[key].isRetry, !queue.jobs[key].hasBegun,
-            router.monitor.refusedSenders.contains(
-                queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
-        else { return false }
-        queue.jobs[key].isRetry = true
-        enterLane(key, lane)
-        return true
-    }
-
-    private mutating func transact(_ key: JobKey, on id: ConnectionID) {
-        let lane = outbound.connections[id.key].lane
-        if queue.jobs[key].recipients.count > 1 { splitIfLong(key, for: id) }
-        let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
-        let journal = queue[message].journal
-        let transaction = outbound.transactions.insert(TransactionState(connection: id, journal: journal)).number
-        let upstream = outbound.lanes[lane].upstream.name
-        let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
-        queue.jobs[key].place = .running(id)
-        outbound.stalls.recordActivity(at: now.instant)
-        queue.jobs[key].hasBegun = true
-        queue.jobs[key].needsFreshConnection = false
-        if queue.jobs[key].isRetry { outbound.lanes[lane].beginRetry() }
-        let handed = LaneConnection.Handed(
-            id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
-            isRetry: queue.jobs[key].isRetry, began: now.instant, queued: queue.jobs[key].queued,
-            isAhead: outbound.connections[id.key].current?.isDotSent == false)
-        if outbound.connections[id.key].current == nil {
-            outbound.connections[id.key].current = handed
-        } else {
-            outbound.connections[id.key].next = handed
-        }
-        outbound.connections[id.key].used += 1
-        let record = AttemptRecord(
-            message: queue[message].id, number: attempt, time: now.wall, upstream: upstream, recipients: recipients)
-        _ = journals.append(record, to: journal)
-        let offset = queue[message].offset
-        journals.withAnswered(in: journal) { $0.record(upTo: offset &+ 1) }
-        journals.follow(journal, by: .attempt(id, transaction: transaction))
-        let senderOfReports = outbound.lanes[lane].replacesNullSender ? senderOfReports : nil
-        turn.emit(
-            .transact(
-                id,
-                queue[message].transaction(
-                    transaction, attempt: attempt, to: recipients, content: queue.content(of: queue[message]),
-                    senderOfReports: senderOfReports)))
-        if has(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
-    }
-
-    /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
-    private mutating func splitIfLong(_ key: JobKey, for id: ConnectionID) {
-        let lane = outbound.connections[id.key].lane
-        guard let (first, limit) = outbound.firstTransaction(of: key, queue, on: id) else { return }
-        router.limits.reduce(
-            upstream: lane, provider: queue.jobs[key].provider,
-            recipients: outbound.lanes[lane].nextRecipients(of: key, queue) - first.count,
-            at: now.instant)
-        let chosen = Set(first)
-        let rest = queue.jobs[key].recipients.filter { !chosen.contains($0) }
-        queue.jobs[key].recipients = first
-        let size = limit * Node.transactionsPerJob
-        for start in stride(from: 0, to: rest.count, by: size).reversed() {
-            let part = queue.splitOff(Array(rest[start...].prefix(size)), from: key)
-            let job = queue.jobs[part]
-            queue.jobs[part].place = .ready(upstream: lane)
-            outbound.lanes[lane].count(1, of: job.provider)
-            if outbound.lanes[lane].isDirect {
-                enterSite(part, lane, atHead: true)
-            } else {
-                queue.jobs[part].standing = outbound.lanes[lane].enqueueFirst(
-                    part, priority: job.priority, isRetry: job.isRetry)
-            }
-        }
-    }
-
-    /// Queues a job in a lane. A job that has already had a transaction goes to the head.
-    mutating func enterLane(_ key: JobKey, _ lane: Int, atHead: Bool = false) {
-        let isFirst = atHead || queue.jobs[key].hasBegun
-        if outbound.lanes[lane].isDirect { return enterSite(key, lane, atHead: isFirst) }
-        outbound.lanes[lane].enter(key, &queue.jobs[key], atHead: isFirst)
-    }
-
-    /// Whether a message that the upstream cannot carry may use no other: a large message must not bypass a scanner. The operator's
-    /// own `maximumMessageSize` does send mail elsewhere.
-    private func isLackFinal(for key: JobKey, at lane: Int) -> Bool {
-        let limit = outbound.lanes[lane].upstream.maximumMessageSize?.bytes ?? .max
-        return router.monitor.authoritative.has(upstream: lane) && queue[queue.jobs[key].message].contentCount <= limit
     }
 
     /// Bounces a job that no upstream of its route can carry without altering the message.
@@ -260,74 +146,22 @@ extension Node {
         else {
             return
         }
-        var next = outbound.connections[id.key].next.take()
-        let wasPipelined = next?.isAhead == false
-        var response: Duration?
-        if result.connectionUsable, current.isDotSent, queue.jobs.contains(current.job),
-            queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit,
-            let since = outbound.waitingSince(current, lastProgress: outbound.connections[id.key].lastProgress)
-        {
-            response = now.instant - since
-        }
-        outbound.connections[id.key].lastProgress = now.instant
-        if result.connectionUsable {
-            next?.begin(at: now.instant)
-            outbound.connections[id.key].current = next.take()
-            outbound.connections[id.key].idleSince = now.instant
-            outbound.lanes[lane].pool.removePipelinable(id)
-            if outbound.connections[id.key].current == nil {
-                if outbound.connections[id.key].used >= outbound.connections[id.key].messageLimit || state != .serving
-                    || router.monitor.health[lane].isOff
-                    || router.monitor.health[lane].isRefusing && outbound.lanes[lane].pool.open > 1
-                    || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: now.instant)
-                {
-                    close(id)
-                } else {
-                    outbound.lanes[lane].pool.addIdle(id)
-                }
-            }
-        } else {
-            remove(id)
-        }
-        router.monitor.record(
-            .timing(
-                total: now.instant - current.began, response: response, isConnectionUsable: result.connectionUsable),
-            of: lane, at: now.instant)
+        let wasPipelined = outbound.connections[id.key].next?.isAhead == false
+        let stranded = outbound.moveOn(
+            from: current, on: id, isUsable: result.connectionUsable, mayIdle: state == .serving, &queue, &router, &turn
+        )
         settle(current, source, results: result.recipients, isStale: result.staleConnection)
-        if var next {
+        if var next = stranded {
             // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
             if router.monitor.health[lane].isConcurrencyLimited { next.isAhead = true }
             endStale(next, source, "the connection ended before this transaction started")
         }
         pump(lane)
-        if wasPipelined, mayAssignAhead(to: id) { assignJob(to: id) }
-    }
-
-    /// Whether to assign a connection's next message when its current transaction begins, instead of at the final dot.
-    /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
-    private mutating func mayAssignAhead(to id: ConnectionID) -> Bool {
-        guard state == .serving, outbound.connections.contains(id.key), outbound.connections[id.key].mayPipeline,
-            !outbound.connections[id.key].source.isDirect, let current = outbound.connections[id.key].current,
-            !outbound.transactions[SlabKey(number: current.id)].isAttemptCommitted, queue.jobs.contains(current.job)
-        else { return false }
-        let lane = outbound.connections[id.key].lane
-        // Only if no other connection would take the job sooner, and the current message is not large.
-        return outbound.lanes[lane].reusableCount > outbound.lanes[lane].pool.open
-            && outbound.lanes[lane].upstream.pipelining
-            && queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit
-            && router.monitor.checkConnections(to: lane, at: now.instant).isUsable
-            && !router.monitor.health[lane].isRefusing
-            && outbound.lanes[lane].pool.open <= router.limits.connections(upstream: lane, at: now.instant)
+        if wasPipelined, state == .serving, outbound.mayAssignAhead(to: id, queue, &router, now) { assignJob(to: id) }
     }
 
     package mutating func permitsFinalDot(transaction: UInt64, at now: Now) -> Bool {
-        let key = SlabKey(number: transaction)
-        guard outbound.transactions.contains(key),
-            outbound.transactions[key].isAttemptCommitted || has(.dotWithoutAttempt)
-        else { return false }
-        if has(.dotWithoutLease) { return true }
-        let journal = outbound.transactions[key].journal
-        return outbound.transactions[key].orphan == nil && isActive(journal)
-            && cluster.holdsLease(journal, for: ClusterSettings.leaseGuard, at: now.instant)
+        outbound.permitsFinalDot(transaction: transaction, at: now, cluster)
     }
+
 }

@@ -53,50 +53,15 @@ extension Node {
 
     private mutating func decide(after failure: Failure, _ job: JobKey) -> FailoverPolicy.Decision {
         if FailoverPolicy.confirmsSpam(failure, after: queue.jobs[job].failures ?? []) {
-            confirmSpam(failure, job)
+            if let hold = clients.confirmSpam(failure, job, queue, router, records, now) { writeOwn([hold.write]) }
             return .bounce
         }
-        applyRetryBudget(to: job, isTemporary: !failure.reply.isPermanent)
+        outbound.applyRetryBudget(to: job, isTemporary: !failure.reply.isPermanent, &queue, router, now)
         let decision = FailoverPolicy.decide(
-            after: failure, remaining: remainingUpstreams(for: job),
+            after: failure, remaining: router.remainingUpstreams(for: job, queue, now),
             wereAllPermanent: queue.jobs[job].isRefusedPermanently)
-        return decision == .secondOpinion ? secondOpinion(for: job, after: failure.upstream) : decision
-    }
-
-    func hasOtherUpstream(for key: JobKey, than lane: Int) -> Bool {
-        let job = queue.jobs[key]
-        return router.hasUsable(
-            route: job.route, provider: job.provider, excluding: job.tried | job.lacking | .only(lane),
-            isNullSender: queue[job.message].reversePath == nil, at: now.instant)
-    }
-
-    private func remainingUpstreams(for job: JobKey) -> FailoverPolicy.Remaining {
-        let isNullSender = queue[queue.jobs[job].message].reversePath == nil
-        let excluded = queue.jobs[job].tried | queue.jobs[job].lacking
-        if router.hasUsable(
-            route: queue.jobs[job].route, provider: queue.jobs[job].provider, excluding: excluded,
-            isNullSender: isNullSender, at: now.instant)
-        {
-            return .usable
-        }
-        let untried = router.mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
-        if untried == 0 { return .nothing }
-        return untried & ~router.monitor.off == 0 ? .disabled : .unavailable
-    }
-
-    /// Skips the upstreams that should get no more failovers for now. The job then cannot bounce in this try.
-    private mutating func applyRetryBudget(to job: JobKey, isTemporary: Bool) {
-        let (key, route) = (queue.jobs[job].message, queue.jobs[job].route)
-        let untried = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & ~queue.jobs[job].tried
-        for lane in outbound.lanes.indices where untried.has(upstream: lane) {
-            guard
-                outbound.lanes[lane].hasLongBacklog(for: queue.jobs[job].provider, router)
-                    || isTemporary
-                        && !router.monitor.allowsFailover(to: lane, for: queue[key].senderKey, at: now.instant)
-            else { continue }
-            queue.jobs[job].tried |= Router.Mask.only(lane)
-            queue.jobs[job].isRefusedPermanently = false
-        }
+        return decision == .secondOpinion
+            ? clients.secondOpinion(for: job, after: failure.upstream, &queue, router, now) : decision
     }
 
     /// The verdict for a permanent rejection that does not clearly concern the recipient. During a bounce storm the mail is held

@@ -26,13 +26,6 @@ struct Greylisting: Hashable, Sendable {
 /// A greylisting server recognizes a retry by client address, sender and recipient (RFC 6647 §5), so the retry uses the same
 /// upstream and source address. This is a preference: if either is unusable, the message takes any other.
 extension Node {
-    /// Records or clears a recipient's greylisting after a rejection.
-    mutating func noteGreylisting(
-        _ meaning: Classification, of recipient: UInt32, _ key: MessageKey, by lane: Int, from source: Int?
-    ) {
-        queue[key].recipients[Int(recipient)].greylisting =
-            meaning.replyClass == .greylisted ? Greylisting(lane: lane, source: source) : nil
-    }
 
     /// Starts the job on an idle connection that has its source address. Returns false if there is none.
     mutating func startOnIdleConnection(_ key: JobKey, from source: Int, insteadOf id: ConnectionID) -> Bool {
@@ -46,15 +39,6 @@ extension Node {
         return true
     }
 
-    /// Replaces a connection with one from the job's source address, so that no connection limit is exceeded. If the connection
-    /// is still busy, the job waits at the head of the queue.
-    mutating func reconnect(_ id: ConnectionID, for key: JobKey) {
-        let lane = outbound.connections[id.key].lane
-        guard outbound.connections[id.key].current == nil else { return enterLane(key, lane, atHead: true) }
-        close(id)
-        let replacement = open(lane, job: key)
-        queue.jobs[key].standing = outbound.lanes[lane].reserve(replacement, for: key)
-    }
 }
 
 extension Lane {

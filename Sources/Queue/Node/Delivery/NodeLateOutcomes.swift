@@ -18,26 +18,12 @@ extension Node {
             outbound.settling[ticket] = nil
             sendLateOutcomes(settlement)
         }
-        for key in unfinished(in: id) {
+        for key in journals.unfinished(in: id, queue) {
             if let pending = queue[key].pendingCommand.take() {
                 turn.emit(.commandAnswer(pending.ticket, .tryAgain))
             }
-            if queue[key].jobs > 0 { endJobs(of: key, epoch) }
+            if queue[key].jobs > 0 { outbound.endJobs(of: key, epoch, &queue, &router, &waits, &turn) }
         }
-    }
-
-    private mutating func endJobs(of key: MessageKey, _ epoch: UInt64) {
-        for recipient in queue[key].recipients.indices {
-            guard case .busy(let job) = queue[key].recipients[recipient].state, queue.jobs.contains(job) else {
-                continue
-            }
-            if !withdraw(job), case .running(let id) = queue.jobs[job].place {
-                outbound.orphan(job, of: queue[key].id, in: queue[key].journal, epoch: epoch, on: id)
-                outbound.interrupt(job, on: id, &turn)
-            }
-            removeJob(job)
-        }
-        queue[key].jobs = 0
     }
 
     /// Reports the final results of a transaction whose journal was lost.
@@ -79,7 +65,7 @@ extension Node {
     // MARK: As the current owner
 
     mutating func lateOutcomeReceived(_ outcome: LateOutcome) {
-        guard isActive(outcome.journal), journals[outcome.journal]?.scan == nil,
+        guard cluster.isActive(outcome.journal), journals[outcome.journal]?.scan == nil,
             let key = queue.key(of: outcome.message), queue[key].journal == outcome.journal
         else { return }
         let recipient = Int(outcome.recipient)
@@ -88,7 +74,7 @@ extension Node {
 
     /// Commits a message's late outcomes, provided that this node has not attempted the message since it became the owner.
     mutating func useLateOutcomes(_ key: MessageKey, among positions: Range<Int> = 0..<Int.max) {
-        guard cluster.lateOutcomes.count > 0, isActive(queue[key].journal),
+        guard cluster.lateOutcomes.count > 0, cluster.isActive(queue[key].journal),
             state == .serving, !queue[key].hasBegun || has(.lateOutcomeWrongEpoch),
             queue[key].pendingCommand == nil, !has(.lateOutcomeIgnored), !isQuarantined(key)
         else { return }
@@ -104,7 +90,9 @@ extension Node {
                 // Ignore the outcome if the recipient has since been queued again because that upstream failed to deliver.
                 !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
-            if case .busy(let job) = queue[key].recipients[recipient].state, !withdrawWhole(job, of: key) {
+            if case .busy(let job) = queue[key].recipients[recipient].state,
+                !outbound.withdrawWhole(job, of: key, &queue, &router, &waits, now)
+            {
                 continue
             }
             waits.leaveParked([recipient], of: key, in: &queue, now)
@@ -120,18 +108,4 @@ extension Node {
         }
     }
 
-    /// Removes a queued job from its lane and makes its recipients due again. Returns false if the job is already
-    /// running.
-    mutating func withdrawWhole(_ job: JobKey, of key: MessageKey) -> Bool {
-        guard withdraw(job) else { return false }
-        returnRecipients(of: job, to: key)
-        return true
-    }
-
-    /// Discards an unqueued job without counting its try, and makes its recipients due.
-    mutating func returnRecipients(of job: JobKey, to key: MessageKey) {
-        queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
-        removeJob(job)
-        queue[key].jobs -= 1
-    }
 }

@@ -17,7 +17,7 @@ extension Node {
 
     /// Restores a delivery from the message history, after a restart.
     package mutating func recallDelivery(to address: [UInt8], at time: WallTime) {
-        shared.outages.recallDelivery(to: address, at: time)
+        outages.recallDelivery(to: address, at: time)
     }
 
     /// Handles a permanent reply of the class `bad-recipient`. Returns false if a provider outage explains the reply; the address
@@ -31,8 +31,8 @@ extension Node {
         submitted: WallTime? = nil, isConfirmed: Bool = false
     ) -> Bool {
         let name = provider == .other ? address.domainKey : router.providers.name(provider)
-        let isOutage = outage(at: name) != nil
-        let finding = shared.outages.recordRejection(
+        let isOutage = records.outage(at: name, now) != nil
+        let finding = outages.recordRejection(
             of: address, reply, provider, named: name, submitted: submitted, isOutage: isOutage, now)
         if finding == .newOutage { beginOutage(at: name, reply) }
         guard finding == .unknownUser else { return false }
@@ -42,28 +42,18 @@ extension Node {
         return true
     }
 
-    func outage(at provider: String) -> ClusterRecord? {
-        recorded(ProviderOutages.recordKey(provider), at: now)
-    }
-
     private mutating func beginOutage(at provider: String, _ reply: Reply) {
         let text = String(reply.description.prefix(Suppression.maximumReason))
         let until = now.wall + configuration.suppressions.outageDeferral
-        // If the records are full, status reports `records-full`.
-        guard
-            (try? shared.records.set(
-                ProviderOutages.recordKey(provider), to: Array(text.utf8), expiry: until, at: now.wall))
-                != nil
-        else { return }
-        turn.log(.providerOutage(provider, reply: text))
-        recordsChanged()
-        shared.outages.requestReview(at: now.instant)
+        let write = RecordWrite(key: ProviderOutages.recordKey(provider), value: Array(text.utf8), expiry: until)
+        guard writeOwn([write], logging: .providerOutage(provider, reply: text)) else { return }
+        outages.requestReview(at: now.instant)
         reviewOutages()
     }
 
     /// Once a second, withdraws the suppressions that an outage explains, whichever node detected it.
     mutating func reviewOutages() {
-        let addresses = shared.outages.review(shared.records, now)
+        let addresses = outages.review(records, now)
         withdrawSuppressions(of: addresses)
     }
 }

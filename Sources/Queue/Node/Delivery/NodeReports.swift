@@ -30,7 +30,7 @@ extension Node {
         let route = settlement.job.flatMap { router.lifetime(route: queue.jobs[$0].route) }
         let id = MessageID(identifiers.next(at: now.wall))
         var report = DeliveryReport(
-            id: id, date: now.wall, from: senderOfReports, to: sender,
+            id: id, date: now.wall, from: configuration.senderOfReports, to: sender,
             reportingHost: configuration.hostname, originalID: queue[key].id, arrival: queue[key].accepted,
             recipients: entries, original: isWhole ? .whole(original) : .header(original))
         if entries.contains(where: \.cause.isFailure) { isWhole = false }
@@ -56,15 +56,11 @@ extension Node {
         guard let rate = configuration.bounces.rate else { return true }
         let name = String(decoding: sender.localPart, as: UTF8.self)
         let client = ClientBook.Client.reported(name + "@" + sender.domainKey)
-        guard inbound.clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
+        guard clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
         statistics.counters.bouncesDropped += 1
         turn.log(
             .bounceDropped(message, reason: "bounces to \(sender) have reached the limit in delivery.bounces.rate"))
         return false
     }
 
-    /// The From address of reports, also used in MAIL at upstreams that refuse the null reverse-path.
-    var senderOfReports: Address {
-        Address(parsed: Array((configuration.bounces.from ?? "postmaster@\(configuration.hostname)").utf8))
-    }
 }

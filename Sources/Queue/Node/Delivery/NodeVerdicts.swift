@@ -11,19 +11,8 @@ extension Node {
     mutating func settle(
         _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult], isStale: Bool
     ) {
-        let transaction = outbound.transactions.remove(SlabKey(number: handed.id))
         let lane = source.lane
-        if handed.isRetry { outbound.lanes[lane].endRetry() }
-        if isStale {
-            router.limits.giveBack(
-                upstream: lane, provider: handed.provider, recipients: handed.recipients.count, at: now.instant)
-        } else {
-            router.limits.finished(upstream: lane, provider: handed.provider, at: now.instant)
-            router.limits.refundBudget(
-                upstream: lane, recipients: handed.recipients.count, accepted: results.count(where: \.isDelivered))
-        }
-        // The transaction's place in a provider's `maximumConnections` is free.
-        if source.isDirect { outbound.lanes[lane].askLimits(at: now.instant) }
+        let transaction = outbound.endTransaction(handed, source, results: results, isStale: isStale, &router, now)
         if let orphan = transaction?.orphan {
             return orphanEnded(orphan, results, source)
         }
@@ -44,8 +33,10 @@ extension Node {
         settlement.isReportedOn = source.isReportedOn
         settlement.facts = DeliveryFacts(
             queued: handed.began - handed.queued, transaction: now.instant - handed.began, provider: handed.provider)
-        var reason = isStale ? nil : reasonToRepeat(results, handed, lane)
-        if source.isDirect, let id = transaction?.connection, reviewSession(id, handed.job, results) {
+        var reason = isStale ? nil : outbound.reasonToRepeat(results, handed, lane, queue)
+        if source.isDirect, let id = transaction?.connection,
+            outbound.reviewSession(id, handed.job, results, &queue, &router, &turn)
+        {
             reason = "too many messages for one session"
         }
         if let reason {
@@ -54,13 +45,16 @@ extension Node {
             return finish(&settlement)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
-            settlement.continuing = applyConcurrencyLimit(results, handed, on: id, source)
+            settlement.continuing = outbound.applyConcurrencyLimit(
+                results, handed, on: id, source, &queue, &router, configuration, &random, &turn)
         }
-        if watchesSenders, !isStale { countTried(handed, of: key) }
+        if watchesSenders, !isStale { senders.countTried(handed, of: key, queue, journals, configuration, now) }
         var found = TransactionFindings()
         let limited = settlement.continuing.isEmpty ? nil : Set(settlement.continuing)
         let actions =
-            source.isDirect && !isStale ? reviewDirect(handed, source, results, mayDetour: limited == nil) : nil
+            source.isDirect && !isStale
+            ? outbound.reviewDirect(
+                handed, source, results, mayDetour: limited == nil, &queue, &router, configuration, now) : nil
         for (recipient, result) in zip(handed.recipients, results) {
             if let action = actions?[recipient], limited?.contains(recipient) != true {
                 found.add(action, for: recipient, at: result.stage, lane, to: &settlement)
@@ -69,7 +63,7 @@ extension Node {
             switch result.outcome {
             case .delivered(let reply):
                 found.evidence.delivered += 1
-                shared.outages.recordDelivery(
+                outages.recordDelivery(
                     to: queue[key].recipients.read(Int(recipient)) { $0.address }, handed.provider, now)
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
                     found.hasAccessAgain = true
@@ -81,7 +75,7 @@ extension Node {
             case .unanswered(let reason):
                 if recipient == handed.recipients[0], handed.stall == nil {
                     let failure = Failure(upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
-                    blame(failure, handed.job)
+                    router.blame(failure, handed.job, &queue, &waits, &turn)
                 }
                 settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
@@ -104,8 +98,9 @@ extension Node {
                 var isAboutNode = !source.isDirect
                 if let reply {
                     found.evidence.refusal = reply
-                    let meaning = classify(reply, at: result.stage, handed.provider, key, recipient)
-                    noteGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
+                    let meaning = router.classify(
+                        reply, at: result.stage, handed.provider, key, recipient, queue, configuration)
+                    queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
                     isAboutNode =
                         source.isDirect ? meaning.blocksAddress(reply, at: result.stage) : reply.namesIPAddress
                 }
@@ -116,52 +111,32 @@ extension Node {
             }
         }
         found.extendContentVerdict(to: &settlement)
-        if found.evidence.refusal != nil || found.objection?.kind == .spam { noteRefused(handed, by: lane) }
+        if found.evidence.refusal != nil || found.objection?.kind == .spam {
+            router.recordRefusal(handed, by: lane, queue, now)
+        }
         if let denial = found.denial, found.evidence.delivered == 0 {
             let domain = source.isDirect ? queue[key].recipients[Int(handed.recipients[0])].address.domainKey : ""
-            noteDenial(by: lane, denial, domain: domain)
+            egress.recordDenial(by: lane, denial, domain: domain, router, now)
         }
-        if found.evidence.delivered > 0 { blameEarlierFailures(of: handed.job, witness: lane) }
+        if found.evidence.delivered > 0 {
+            router.blameEarlierFailures(of: handed.job, witness: lane, &queue, &waits, &turn)
+        }
         let failsOver =
             !found.failed.isEmpty && failOver(found.failed, of: handed.job, &settlement)
         learn(&found, handed, lane)
-        if !failsOver, !found.failed.isEmpty { noteUndelivered(found, settlement, handed.job) }
+        if !failsOver, !found.failed.isEmpty {
+            waits.recordUndelivered(found, settlement, handed.job, &queue, &router, now)
+        }
         if limited == nil {
             // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
             // does not defer all domains. A probe always counts, so that parked mail can expire.
             let isOutage = router.monitor.results[lane].defersEverything && queue.jobs[handed.job].countedBy == nil
             let mayBlame = source.isDirect ? settlement.continuing.isEmpty : !failsOver && !isOutage
-            recordDomainResults(handed, results, isDirect: source.isDirect, mayBlame: mayBlame)
+            waits.recordDomainResults(
+                handed, results, isDirect: source.isDirect, mayBlame: mayBlame, &queue, &router, configuration, &random,
+                now)
         }
         finish(&settlement)
-    }
-
-    /// Handles the end of a try in which no upstream accepted the failed recipients.
-    private mutating func noteUndelivered(_ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey) {
-        guard settlement.continuing.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred }) else {
-            return
-        }
-        // One small site's trouble is not the upstream's.
-        let isOfSite = queue.jobs[job].provider == .other && found.failed.allSatisfy { $0.failure.cause == .unknown }
-        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.direct : 0)
-        waits.upstreams.add(settlement.message, of: &queue, awaiting: awaited)
-        if found.isAccessRefused { waits.upstreams.scheduleProbes(of: awaited, among: outbound.lanes.indices, now) }
-        awaitUnusableUpstreams(for: job)
-        if found.objection?.kind == .spam, found.evidence.refusal == nil { return }
-        guard found.evidence.delivered == 0, !found.evidence.isKnownDestinationFault else { return }
-        for failure in queue.jobs[job].failures ?? [] where !outbound.lanes[failure.upstream].isDirect {
-            router.monitor.record(.delayed(failure.reply), of: failure.upstream, at: now.instant)
-        }
-    }
-
-    /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
-    private mutating func noteRefused(_ handed: LaneConnection.Handed, by lane: Int) {
-        let key = queue.jobs[handed.job].message
-        let sender = queue[key].senderKey
-        router.monitor.recordRefusal(of: sender, at: .upstream(lane), now.instant)
-        for recipient in handed.recipients {
-            router.monitor.recordRefusal(of: sender, at: place(of: key, recipient, handed.provider), now.instant)
-        }
     }
 
     /// Classifies one recipient's rejection. Returns its verdict, or nil if it may fail over.
@@ -171,9 +146,12 @@ extension Node {
     ) -> Verdict? {
         let lane = source.lane
         let key = queue.jobs[job].message
-        let meaning = classify(reply, at: stage, queue.jobs[job].provider, key, recipient)
-        noteGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
-        let judgement = FailoverPolicy.judge(reply, at: stage, meaning, context(of: recipient, job, source))
+        let meaning = router.classify(reply, at: stage, queue.jobs[job].provider, key, recipient, queue, configuration)
+        queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
+        let judgement = FailoverPolicy.judge(
+            reply, at: stage, meaning,
+            router.failoverContext(of: recipient, job, source, queue, cluster, configuration, now))
+
         if judgement.objection == .spam || judgement.objection == .policy {
             // A retry stays with this upstream, like a greylisted one. By weight it could evade the verdict.
             queue[key].recipients[Int(recipient)].greylisting = Greylisting(lane: lane, source: nil)
@@ -182,7 +160,7 @@ extension Node {
         // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed at
         // another upstream: a fallback upstream may get only such mail, which would distort its rejection rate.
         if judgement.deniesAccess {
-            noteDenial(by: lane, reply)
+            egress.recordDenial(by: lane, reply, router, now)
         } else if queue.jobs[job].tried == 0 {
             // Verdicts on one sender after another suggest a broken filter. A message with many recipients counts once.
             let isSuspect =
@@ -223,74 +201,10 @@ extension Node {
         }
     }
 
-    private func context(of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source)
-        -> FailoverPolicy.Context
-    {
-        let key = queue.jobs[job].message
-        var context = FailoverPolicy.Context()
-        context.isDirect = source.isDirect
-        context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane)
-        context.hasKnownProvider = queue.jobs[job].provider != .other
-        context.isAuthoritative = router.monitor.authoritative.has(upstream: source.lane)
-        context.deliversOtherMail = router.monitor.deliversOtherMail(
-            source.lane, to: queue.jobs[job].provider, at: now.instant)
-        context.softBounce = configuration.softBounce
-        context.hasPeers = cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1
-        if let first = queue[key].recipients[Int(recipient)].accessRefused {
-            context.graceUsed = now.instant - first
-            context.hasDeliveredInGrace = router.monitor.results[source.lane].hasDelivered(since: first)
-        }
-        return context
-    }
-
-    /// The reason to repeat the transaction at once at the same upstream: it had too many recipients, or the null
-    /// reverse-path was rejected. Nil if neither applies.
-    private mutating func reasonToRepeat(
-        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, _ lane: Int
-    ) -> String? {
-        if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
-            if let name = queue.jobs[handed.job].direct?.hosts.site {
-                let site = outbound.lanes[lane].sites.touch(.hosts(name))
-                outbound.lanes[lane].sites[health: site].refusedCount = results.count
-            } else {
-                outbound.lanes[lane].recordTooManyRecipients(results.count)
-            }
-            return "too many recipients for one transaction"
-        }
-        let isReport = queue[queue.jobs[handed.job].message].reversePath == nil
-        guard isReport, outbound.lanes[lane].upstream.nullSender, !outbound.lanes[lane].isDirect,
-            results.allSatisfy({ $0.refusesSender })
-        else { return nil }
-        return outbound.lanes[lane].switchReportSender() ? "the upstream rejects the null sender" : nil
-    }
-
     // MARK: Upstream health and reputation
 
     private mutating func learn(_ found: inout TransactionFindings, _ handed: LaneConnection.Handed, _ lane: Int) {
-        found.evidence.began = handed.began
-        found.evidence.failed = found.failed.count
-        found.evidence.isOverdue = handed.stall != nil
-        let key = queue.jobs[handed.job].message
-        if !found.failed.isEmpty {
-            let first = queue[key].recipients[Int(handed.recipients[0])]
-            found.evidence.isFirstTry = first.tries <= 1
-            found.evidence.isMessageRejected = found.failed.contains(where: \.failure.isUnexplainedRejection)
-            found.evidence.isKnownDestinationFault =
-                found.isOfDestination && waits.destinations.known(first.address) != nil
-                && !router.monitor.results[lane].defersEverything
-        }
-        if let (kind, reply) = found.objection {
-            let user = queue[key].userName
-            let name = (queue[key].reversePath?.description ?? "<>") + (user.isEmpty ? "" : " (user \(user))")
-            router.monitor.record(
-                .objection(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
-        }
-        if found.evidence.delivered > 0 { countSent(found.evidence.delivered, to: handed.provider, lane) }
-        if let stage = found.evidence.throttledAt {
-            // Throttling at MAIL applies to the whole upstream, not to one provider.
-            router.limits.rateLimited(upstream: lane, provider: stage == .mail ? nil : handed.provider, at: now.instant)
-        }
-        let changes = router.monitor.record(found.evidence, of: lane, for: queue.mail(of: handed.job), at: now)
+        let changes = outbound.recordEvidence(&found, handed, lane, &queue, &router, waits, now)
         guard changes.rawValue != 0 || found.hasAccessAgain else { return }
         let name = outbound.lanes[lane].upstream.name
         if changes.contains(.cameUp) { upstreamRecovered(lane) }
@@ -305,35 +219,4 @@ extension Node {
         }
     }
 
-    private mutating func countSent(_ recipients: Int, to provider: ProviderID, _ lane: Int) {
-        outbound.lanes[lane].resetRetryPauses()
-        router.cost.sent(upstream: lane, recipients: recipients, at: now)
-        let wasPaced = router.limits.hasPaces
-        router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)
-        // The throttling has ended, so release the jobs that waited for it. They would delay later mail.
-        if wasPaced, !router.limits.hasPaces {
-            outbound.lanes.indices.forEach { outbound.lanes[$0].askLimits(at: now.instant) }
-        }
-    }
-
-    /// Classifies a reply with its provider's rules, ignoring any addresses and host names that it merely quotes.
-    func classify(
-        _ reply: Reply, at stage: Stage?, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32
-    ) -> Classification {
-        let addresses = [queue[message].reversePath, queue[message].recipients[Int(recipient)].address]
-        return router.classifier.classify(
-            reply, at: stage, provider: provider == .other ? nil : router.providers.name(provider),
-            quoting: QuotedCommands(
-                addresses: addresses.compactMap { $0 },
-                names: [configuration.hostname] + configuration.upstreams.flatMap(\.heloNames)))
-    }
-}
-
-extension SMTP.RecipientResult {
-    var isDelivered: Bool { if case .delivered = outcome { true } else { false } }
-
-    /// Whether MAIL was rejected permanently.
-    fileprivate var refusesSender: Bool {
-        if case .failed = outcome { stage == .mail } else { false }
-    }
 }

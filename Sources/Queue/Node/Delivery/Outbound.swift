@@ -1,5 +1,8 @@
+internal import Crashes
+internal import Journal
 internal import Primitives
 internal import Routing
+internal import SMTP
 
 /// The state of delivery: each upstream's lane, the connections, and their transactions.
 struct Outbound: ~Copyable, Sendable {
@@ -53,6 +56,43 @@ struct Outbound: ~Copyable, Sendable {
     func isDotSent(_ transaction: TransactionState, _ key: SlabKey) -> Bool {
         guard let connection = connection(transaction.connection) else { return false }
         return [connection.current, connection.next].contains { $0?.id == key.number && $0?.isDotSent == true }
+    }
+
+    /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
+    mutating func readOriginal(for settlement: Settlement, _ queue: inout MessageQueue, _ turn: inout Turn) {
+        if let job = settlement.job { queue.jobs[job].place = .settling }
+        let ticket = turn.makeTicket()
+        settling[ticket] = settlement
+        let limit = settlement.quotedLimit(queue[settlement.message])
+        turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
+    }
+
+    /// Applies some of a settlement's verdicts to their recipients, and returns the results for the outcome frame.
+    func applyVerdicts(
+        _ chunk: ArraySlice<(recipient: UInt32, verdict: Verdict)>, of settlement: Settlement, wait: Duration,
+        uncertain: UncertainPolicy, _ queue: inout MessageQueue, _ now: Now
+    ) -> [Journal.RecipientResult] {
+        let key = settlement.message
+        var results: [Journal.RecipientResult] = []
+        results.reserveCapacity(chunk.count)
+        for (recipient, verdict) in chunk {
+            results.append(
+                queue[key].apply(
+                    verdict, to: Int(recipient), wait: wait, isReplyCut: chunk.count > 10,
+                    uncertain: uncertain, now))
+            // Mail can be greylisted and then be handed over on its way to another MX host, which counts as not sent.
+            if let greylisting = queue[key].recipients[Int(recipient)].greylisting,
+                [.deferred, .notSent].contains(results.last?.status),
+                lanes[greylisting.lane].upstream.name == settlement.upstream
+            {
+                results[results.count - 1].greylistedSource =
+                    lanes[greylisting.lane].sourceAddress(at: greylisting.source) ?? ""
+            }
+            if settlement.isReportedOn, queue[key].options.recipient(Int(recipient)).wants(.success) {
+                results[results.count - 1].isReportedOn = true
+            }
+        }
+        return results
     }
 }
 

@@ -1,7 +1,7 @@
 internal import Primitives
 internal import SMTP
 
-/// Which of a settlement's verdicts the sender is entries about (RFC 3461 §5.2).
+/// Which of a settlement's verdicts the sender is told about (RFC 3461 §5.2).
 extension Settlement {
     /// The cause to report to the sender for this recipient; nil if no report is due or wanted.
     private func cause(
@@ -60,5 +60,16 @@ extension Settlement {
         // A report of failures omits the delayed recipients. A later report covers them.
         if entries.contains(where: \.cause.isFailure) { entries.removeAll { $0.cause == .delayed } }
         return entries
+    }
+
+    /// Divides the verdicts into those that one turn writes, and the rest.
+    func splitBatch(_ original: borrowing Message) -> (batch: Settlement, rest: Settlement) {
+        var batch = self
+        batch.verdicts = Array(verdicts[..<Self.recipientsPerBatch])
+        batch.asker = nil
+        var rest = self
+        rest.verdicts = Array(verdicts[Self.recipientsPerBatch...])
+        if batch.returnsWhole(original) { rest.mayReturnWhole = false }
+        return (batch, rest)
     }
 }

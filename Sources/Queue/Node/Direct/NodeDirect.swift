@@ -12,31 +12,7 @@ extension Node {
         case blocked(SiteTurns.Need?, until: Instant? = nil)
     }
 
-    /// How long a waiting job may rely on the MX hosts that it was queued with.
-    private static let hostsValidity = Duration.minutes(10)
-
     // MARK: Queueing
-
-    /// - Parameter hosts: The result of the lookup that the job has waited for.
-    mutating func enterSite(_ key: JobKey, _ lane: Int, atHead: Bool, hosts: MailHosts? = nil) {
-        outbound.lanes[lane].returnToken(of: &queue.jobs[key], to: &router.limits, at: now.instant)
-        let domain = queue.domain(of: key)
-        if queue.jobs[key].direct == nil,
-            let hosts = hosts ?? outbound.lanes[lane].sites.lookups.hosts(of: domain, at: now.instant)
-        {
-            let isTLSOptional = queue[queue.jobs[key].message].options.tls == .optional
-            queue.jobs[key].direct = DirectTry(
-                domain: domain, hosts: isTLSOptional ? hosts.withoutTLSPolicy : hosts,
-                validUntil: now.instant + Node.hostsValidity)
-            // The lookup may have revealed the provider.
-            outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
-            queue.jobs[key].provider = router.providers.provider(of: domain)
-            outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
-        }
-        let job = queue.jobs[key]
-        let name = job.direct.map { Sites.Name.hosts($0.hosts.site) } ?? .unresolved(domain: domain)
-        queue.jobs[key].standing = .site(outbound.lanes[lane].sites.append(key, job, to: name, atHead: atHead))
-    }
 
     mutating func hostsFound(_ upstream: String, _ domain: String, _ result: Result<MailHosts, DomainFailure>) {
         guard let lane = outbound.lanes.index(of: upstream) else { return }
@@ -44,7 +20,7 @@ extension Node {
         switch result {
         case .success(let hosts): router.providers.learn(domain: domain, mxHost: hosts.first)
         case .failure(let failure) where failure.isSilent:
-            noteDenial(by: lane, failure.reply, domain: domain)
+            egress.recordDenial(by: lane, failure.reply, domain: domain, router, now)
             noteSilence(of: domain, domain: domain, failure, since: now.instant, lane)
         case .failure: break
         }
@@ -67,11 +43,11 @@ extension Node {
                 serve(site, lane, allowed: allowed, hasTurn: false)
             } else if let site = outbound.lanes[lane].sites.turns.next(room: room, at: now.instant) {
                 serve(site, lane, allowed: allowed, hasTurn: true)
-            } else if let (id, deadline) = connectionInTheWay(lane), deadline <= now.instant,
+            } else if let (id, deadline) = outbound.blockingConnection(lane, router, now), deadline <= now.instant,
                 let site = outbound.connections[id.key].direct?.site
             {
                 outbound.lanes[lane].sites[health: site].isSlow = true
-                close(id)
+                outbound.close(id, &queue, &router, &turn)
             } else {
                 break
             }
@@ -80,20 +56,6 @@ extension Node {
             turn.emit(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
         }
         outbound.lanes[lane].sites.isPumping = false
-    }
-
-    /// The connection that has waited longest for its site, if another site or node needs its place.
-    private func connectionInTheWay(_ lane: Int) -> (id: ConnectionID, deadline: Instant)? {
-        let isNeeded =
-            outbound.lanes[lane].sites.turns.isAwaited(.firstConnection)
-            || outbound.lanes[lane].pool.open > router.limits.connections(upstream: lane, at: now.instant)
-        return isNeeded ? outbound.lanes[lane].sites.longestOpening : nil
-    }
-
-    /// When `pumpDirect` has something to do, apart from limits.
-    func directDeadline(_ lane: Int) -> Instant? {
-        guard router.monitor.health[lane].isUsable else { return nil }
-        return outbound.lanes[lane].sites.hasChanged ? now.instant : connectionInTheWay(lane)?.deadline
     }
 
     /// Starts a site's jobs until one must wait. With `hasTurn`, the first of them goes ahead of other sites.
@@ -126,18 +88,18 @@ extension Node {
     private mutating func step(_ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) -> Step {
         guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
         func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.isAtNextHost) }
-        if takeBackUnsendable(key, lane) || takeBackForQuota(key, lane) {
+        if takeBackUnsendable(key, lane) || outbound.takeBackForQuota(key, lane, &queue, &router, &waits, now) {
             dequeue()
             return .removed
         }
         if mail.validUntil < now.instant, mail.detour == nil {
             dequeue()
             queue.jobs[key].direct = nil
-            enterSite(key, lane, atHead: false)
+            outbound.enterSite(key, lane, atHead: false, &queue, &router, now)
             return .removed
         }
-        let candidates = candidates(for: key, mail, at: site, lane)
-        let sources = sources(for: key, mail, at: site, lane, candidates)
+        let candidates = outbound.candidates(for: key, mail, at: site, lane, queue, router, now)
+        let sources = outbound.sources(for: key, mail, at: site, lane, candidates, queue, router, now)
         guard !sources.usable.isEmpty else {
             dequeue()
             divert(key, lane, during: sources.pause)
@@ -147,7 +109,7 @@ extension Node {
             candidates: candidates, sources: sources.usable, health: outbound.lanes[lane].sites[health: site],
             limit: max(
                 1,
-                siteLimits(for: mail.domain, lane).connections / (peers.alive.count + 1)
+                outbound.siteLimits(for: mail.domain, lane, router).connections / (peers.alive.count + 1)
             ),
             isAtNextHost: mail.isAtNextHost, now: now.instant)
         let decision = choice.decide(room: outbound.lanes[lane].room(allowed: allowed)) {
@@ -168,7 +130,7 @@ extension Node {
         guard let result = outbound.lanes[lane].sites.lookup(of: site) else { return .blocked(nil) }
         outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
         switch result {
-        case .success(let hosts): enterSite(key, lane, atHead: false, hosts: hosts)
+        case .success(let hosts): outbound.enterSite(key, lane, atHead: false, hosts: hosts, &queue, &router, now)
         case .failure where takeBackUnsendable(key, lane): break
         case .failure(let failure):
             endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false)
@@ -186,67 +148,12 @@ extension Node {
             outbound.lanes[lane].pool.removeIdle(id)
             assignJob(to: id, reserved: key)
         case .open(let sources, let replaced):
-            if let replaced { close(replaced) }
+            if let replaced { outbound.close(replaced, &queue, &router, &turn) }
             while outbound.lanes[lane].pool.open >= allowed, let unused = outbound.lanes[lane].pool.idle.first {
-                close(unused)
+                outbound.close(unused, &queue, &router, &turn)
             }
-            // A working host that refuses a further connection is no reason to use its backup.
-            let hasBestHost = outbound.lanes[lane].sites.connections(to: site).contains {
-                outbound.connections[$0.key].direct.map {
-                    $0.hosts.tiers == mail.hosts.tiers && mail.hosts.prefers($0.host)
-                } == true
-            }
-            let target = DirectTarget(
-                domain: mail.domain, hosts: hasBestHost ? mail.hosts.best : mail.hosts,
-                sources: sources.filter { !$0.isEmpty })
-            let id = open(lane, to: target, job: key)
-            outbound.connections[id.key].direct = DirectSession(
-                domain: mail.domain, hosts: mail.hosts, site: site, isAtNextHost: mail.isAtNextHost,
-                since: now.instant, source: sources[0])
-            outbound.lanes[lane].sites.opened(id, to: site, at: now.instant)
-            queue.jobs[key].standing = outbound.lanes[lane].reserve(id, for: key)
+            outbound.openSession(for: key, mail, at: site, lane, from: sources, &queue, &router, &turn)
         }
     }
 
-    func siteLimits(for domain: String, _ lane: Int) -> SiteLimits {
-        SiteLimits(of: outbound.lanes[lane].upstream, at: router.providers.name(router.providers.known(domain)))
-    }
-
-    // MARK: Connections and source addresses
-
-    /// The source addresses that a job may use now, best first, and a pause that rules out others.
-    func sources(
-        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, _ candidates: [ConnectionChoice.Candidate]
-    ) -> (usable: [String], pause: SiteHealth.BackOff?) {
-        let health = outbound.lanes[lane].sites[health: site]
-        if let kept = mail.detour?.keptSource { return (health.hasNextHost(at: now.instant) ? [kept] : [], nil) }
-        let (sender, queued) = (queue[queue.jobs[key].message].senderKey, queue.jobs[key].queued)
-        return health.rank(permittedSources(for: key, mail, lane), for: sender, queued: queued, candidates, now)
-    }
-
-    private func permittedSources(for key: JobKey, _ mail: DirectTry, _ lane: Int) -> [String] {
-        let all = outbound.lanes[lane].upstream.sourceAddresses
-        guard all.count > 1 else { return [all.first ?? ""] }
-        let unblocked = router.monitor.sources[lane].unblocked(all, at: receiver(of: key, mail), now.instant)
-        let sources = (unblocked.isEmpty ? all : unblocked).filter { $0 != mail.detour?.blockedSource }
-        if let greylisted = outbound.lanes[lane].sourceAddress(at: queue.requiredSource(of: key, lane)),
-            sources.contains(greylisted)
-        {
-            return [greylisted]
-        }
-        let turn = outbound.lanes[lane].sites.opened % max(1, sources.count)
-        return Array(sources[turn...] + sources[..<turn])
-    }
-
-    /// Whose blocks apply to a job: its mailbox provider, or else its site, named by one host.
-    func receiver(of key: JobKey, _ mail: DirectTry) -> SourceWatch.Receiver {
-        let provider = queue.jobs[key].provider
-        return provider == .other
-            ? .site(String(mail.hosts.site.prefix { $0 != " " })) : .provider(router.providers.name(provider))
-    }
-
-    func candidates(for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int) -> [ConnectionChoice.Candidate] {
-        let share = router.limits.connections(upstream: lane, at: now.instant)
-        return outbound.candidates(for: key, mail, at: site, lane, share: share, queue, at: now.instant)
-    }
 }

@@ -13,19 +13,14 @@ enum DuplicateCause: String {
 extension Node {
     /// - Parameter recipients: Empty for all.
     mutating func mark(_ id: MessageID, recipients: [UInt32] = [], in journal: JournalID, _ cause: DuplicateCause) {
-        guard mayWrite(4), isActive(journal), !has(.uncertainUnlisted) else { return }
+        guard mayWrite(4), cluster.isActive(journal), !has(.uncertainUnlisted) else { return }
         let record = CommandRecord(
             message: id, recipients: recipients.count > Settlement.recipientsPerOutcome ? [] : recipients,
             time: now.wall, by: Node.ownName, reason: cause.rawValue)
-        append(.uncertain(record), to: journal, then: .nothing)
-        fold(uncertain: id)
+        journals.append(.uncertain(record), to: journal, then: .nothing)
+        duplicates.fold(uncertain: id, &queue)
         // An attempt without a result is logged with its recipients.
         if cause != .noResult { turn.log(.possibleDuplicate(id, reason: cause.rawValue)) }
-    }
-
-    mutating func fold(uncertain id: MessageID) {
-        if let key = queue.key(of: id) { queue[key].markAsPossibleDuplicate() }
-        inbound.suspects.remove(twin: id)
     }
 
     mutating func markOpenAttempts(of key: MessageKey) {
@@ -46,28 +41,22 @@ extension Node {
             return []
         }
         for key in unanswered { mark(queue[key].id, in: id, .noReply) }
-        if !unanswered.isEmpty { appendAnswered(upTo: held.end, to: id) }
+        if !unanswered.isEmpty { journals.appendAnswered(upTo: held.end, to: id, versions) }
         return unanswered
-    }
-
-    mutating func appendAnswered(upTo offset: UInt64, to id: JournalID) {
-        guard mayWrite(4), journals.unfinishedCount(in: id) > 0 else { return }
-        append(.answered(upTo: offset), to: id, then: .nothing)
-        journals.withAnswered(in: id) { $0.record(upTo: offset) }
     }
 
     /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
     mutating func reviewDuplicates() {
-        guard mayWrite(4), inbound.suspects.beginReview(at: now.instant) else { return }
-        if let value = inbound.suspects.publish() { cluster.describe(Suspects.gossipKey, value) }
-        guard state == .serving, !storage.disk.isLow else { return }
-        let owned = journals.all.filter { isActive($0) && !journals.isScanned($0) }
+        guard mayWrite(4), duplicates.suspects.beginReview(at: now.instant) else { return }
+        if let value = duplicates.suspects.publish() { cluster.describe(Suspects.gossipKey, value) }
+        guard state == .serving, !diskSpace.isLow else { return }
+        let owned = journals.all.filter { cluster.isActive($0) && !journals.isScanned($0) }
         for id in owned {
             guard let end = journals.withAnswered(in: id, { $0.review() ? $0.end : nil }) else { continue }
-            appendAnswered(upTo: end, to: id)
+            journals.appendAnswered(upTo: end, to: id, versions)
         }
         let named = cluster.gossip.known.compactMap { says(Suspects.gossipKey, of: $0) }
-        for (id, journal) in inbound.suspects.take(from: named, owned: Set(owned)) {
+        for (id, journal) in duplicates.suspects.take(from: named, owned: Set(owned)) {
             mark(id, in: journal, .twin)
         }
     }

@@ -1,4 +1,7 @@
+internal import Cluster
 internal import Primitives
+internal import Routing
+internal import SMTP
 
 /// The journals that change owners because their mail is stranded (`protocol.md`, 'Egress failover').
 struct Transfers: Sendable {
@@ -113,5 +116,73 @@ struct Transfers: Sendable {
     mutating func complete(_ offer: EgressReport.Nomination) {
         offers[offer.journal] = nil
         retriedEpochs[offer.journal] = offer.epoch
+    }
+
+    func hasServedTenure(
+        _ id: JournalID, _ queue: borrowing MessageQueue, _ journals: JournalTable, _ cluster: ClusterNode, _ now: Now
+    ) -> Bool {
+        guard cluster.isActive(id), let wonAt = journals[id]?.wonAt else { return false }
+        return hasServedTenure(
+            id, ownedFor: now.instant - wonAt, heldJournals: id == journals.current ? journals.all.count : 0,
+            hasUncertainMail: journals.unfinished(in: id, queue).contains { queue[$0].isUncertain })
+    }
+
+    mutating func cancel(_ id: JournalID, _ queue: inout MessageQueue, _ journals: JournalTable) {
+        guard end(id)?.pausedSince != nil else { return }
+        for key in journals.unfinished(in: id, queue) { queue.schedule(key) }
+    }
+
+    func nominations(_ journals: JournalTable, _ router: Router, _ egress: Egress) -> [EgressReport.Nomination] {
+        let paused = all.filter { $0.value.pausedSince != nil }
+        return recentReleases + paused.map { nomination(of: $1.successor, for: $0, journals, router, egress) }
+    }
+
+    func nomination(
+        of successor: ReplicaID, for id: JournalID, _ journals: JournalTable, _ router: Router, _ egress: Egress
+    ) -> EgressReport.Nomination {
+        EgressReport.Nomination(
+            journal: id, epoch: journals.epoch(of: id), successor: successor.node,
+            retry: egress.deferringUpstreams(of: id).map { router.upstreams[$0].name })
+    }
+
+    mutating func adopt(_ nomination: EgressReport.Nomination, _ cluster: inout ClusterNode) {
+        let id = nomination.journal
+        guard let successor = cluster.journals[id]?.replicas.first(where: { $0.node == nomination.successor }),
+            add(offer: nomination)
+        else { return }
+        cluster.nominate(successor, for: id, after: nomination.epoch)
+    }
+
+    /// Retries at once the recipients that were deferred because an upstream was faulty on the former owner. This applies whichever
+    /// node won the claim, and even if the nomination arrives after the takeover.
+    mutating func retryStranded(
+        _ queue: inout MessageQueue, _ journals: JournalTable, _ cluster: ClusterNode, _ now: Now
+    ) {
+        let won = offers.values.filter {
+            cluster.isActive($0.journal) && journals[$0.journal]?.isTakenOver == true
+                && journals.epoch(of: $0.journal) > $0.epoch
+        }
+        // One journal per turn, because this looks at all its messages.
+        guard let offer = won.min(by: { $0.journal < $1.journal }) else { return }
+        complete(offer)
+        for key in journals.unfinished(in: offer.journal, queue) where !queue[key].isUncertain {
+            for position in queue[key].recipients.indices {
+                let recipient = queue[key].recipients[position]
+                guard case .waiting(let due) = recipient.state, due > now.instant,
+                    offer.retry.contains(recipient.upstream)
+                else { continue }
+                queue[key].recipients[position].state = .waiting(until: now.instant)
+                queue.schedule(key)
+            }
+        }
+    }
+
+    /// A job that is leaving a stalled upstream goes on during a handover: the next owner would begin with the same stall.
+    func waitsForJournal(_ key: JobKey, at lane: Int, _ queue: borrowing MessageQueue, _ journals: JournalTable) -> Bool
+    {
+        let journal = queue[queue.jobs[key].message].journal
+        let stalled = queue.jobs[key].stalledAt
+        return journals.isPaused(journal)
+            || isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
     }
 }

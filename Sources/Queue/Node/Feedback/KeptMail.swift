@@ -113,6 +113,66 @@ struct KeptMail: Sendable {
         entry.renewed = now
         lines[journal]?.entries[period]?.append(entry)
     }
+
+    /// Moves a message from the counts of queued mail to those of kept mail, or back.
+    mutating func setOnlyKept(
+        _ isOnlyKept: Bool, _ key: MessageKey, _ queue: inout MessageQueue, _ journals: inout JournalTable
+    ) {
+        guard queue[key].isOnlyKept != isOnlyKept else { return }
+        queue[key].isOnlyKept = isOnlyKept
+        countOnlyKept(isOnlyKept ? 1 : -1)
+        journals.countKept(isOnlyKept ? 1 : -1, in: queue[key].journal)
+        let segment = queue[key].segment.take()
+        queue.segments.release(segment)
+    }
+
+    /// Applies a `discard`, `deferral` or `resend` frame to the index.
+    mutating func apply(
+        _ record: Record, _ command: CommandRecord, _ key: MessageKey, _ queue: inout MessageQueue,
+        _ journals: inout JournalTable, _ now: Now
+    ) {
+        for position in queue[key].known(command.recipients) where queue[key].recipients[position].keptSince != nil {
+            switch record {
+            case .deferral: queue[key].recipients[position].lastDeferral = .init(rawValue: command.reason) ?? .deferred
+            case .resend(_, let upstream):
+                stopKeeping(position, of: key, in: &queue)
+                setOnlyKept(false, key, &queue, &journals)
+                queue[key].requeue(position, command, after: upstream, now)
+            default: stopKeeping(position, of: key, in: &queue)
+            }
+        }
+    }
+
+    /// Appends a frame that changes the state of kept recipients, and applies it to the index without waiting for the commit.
+    mutating func append(
+        _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.ownName,
+        reason: String, _ asker: Asker? = nil, _ queue: inout MessageQueue, _ journals: inout JournalTable, _ now: Now
+    ) {
+        let command = CommandRecord(
+            message: queue[key].id, recipients: positions.prefix(RecipientPolicy.maximumRecipients).map { UInt32($0) },
+            time: now.wall, by: by.truncated(toBytes: Node.commandTextLimit),
+            reason: reason.truncated(toBytes: Node.commandTextLimit))
+        let record = frame(command)
+        apply(record, command, key, &queue, &journals, now)
+        queue[key].uncommitted += 1
+        journals.append(record, to: queue[key].journal, then: .kept(key, record, asker))
+    }
+
+    func exceedsBudget(_ journal: JournalID, _ journals: JournalTable, _ configuration: NodeConfiguration) -> Bool {
+        // A producer cannot switch to another journal, so kept mail must leave room in the checkpoint for its new messages.
+        exceeds(configuration.keep)
+            || journals.hasProducer(journal) && recipientCount(in: journal) > configuration.compaction.capacity / 4
+    }
+
+    func envelopes(from start: Int, _ queue: borrowing MessageQueue) -> (found: [KeptEnvelope], next: Int?) {
+        guard !isEmpty, start < queue.places else { return ([], nil) }
+        let end = min(queue.places, start + QueueReview.perTurn)
+        var found: [KeptEnvelope] = []
+        queue.forEach(in: start..<end) { _, message in
+            if let envelope = KeptEnvelope(message) { found.append(envelope) }
+        }
+        return (found, end)
+    }
 }
 
 /// The addresses of a kept message, for erasure.

@@ -3,52 +3,6 @@ internal import Routing
 internal import SMTP
 
 extension Node {
-    /// Whether another upstream may succeed with a bounced message, and may be given it.
-    mutating func deservesResend(_ event: FeedbackEvent) -> Bool {
-        let fault = upstreamsFault(event)
-        guard fault != nil || event.cause == .provider else { return false }
-        return fault == .permission || router.monitor.authoritative & outbound.lanes.mask(of: [event.upstream]) == 0
-    }
-
-    private mutating func upstreamsFault(_ event: FeedbackEvent) -> Failure.Cause? {
-        FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, classify(event))
-    }
-
-    /// What a deferral means for a later expiry. One that gives no reason leaves the earlier reason in place.
-    mutating func deferral(_ event: FeedbackEvent, after earlier: KeptMail.Deferral?) -> KeptMail.Deferral {
-        if upstreamsFault(event) != nil { return .blocked }
-        return event.receiversReply == nil && event.cause != .mailbox ? earlier ?? .deferred : .deferred
-    }
-
-    /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
-    mutating func weigh(_ event: FeedbackEvent, on position: Int, of key: MessageKey) {
-        guard !event.kind.isByRecipient, let lane = outbound.lanes.index(of: event.upstream),
-            event.kind != .delivered || !router.monitor.outliers[lane].isEmpty
-        else { return }
-        let recipient = queue[key].recipients[position]
-        let provider = router.providers.provider(of: recipient.address.domainKey)
-        let mail = MailKey(sender: queue[key].senderKey, domain: recipient.address.destinationKey, provider: provider)
-        guard event.kind != .delivered else {
-            router.monitor.record(.confirmedKept(mail), of: lane, at: now.instant)
-            return
-        }
-        guard let cause = upstreamsFault(event) else { return }
-        let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
-        let route = route(of: recipient, key)
-        let ejected = router.monitor.blame(
-            reported: failure, for: mail, names(of: key, UInt32(position), provider),
-            recipient: recipient.address.senderKey(user: ""),
-            alternatives: router.mask(route: route, isNullSender: false) & router.monitor.usable, at: now.instant)
-        if let ejected { noteEjection(ejected, after: failure) }
-    }
-
-    private mutating func classify(_ event: FeedbackEvent) -> Classification? {
-        guard let reply = event.receiversReply else { return nil }
-        let provider = router.providers.provider(of: event.recipient.domainKey)
-        return router.classifier.classify(
-            code: reply.code, enhanced: reply.enhanced?.description ?? "",
-            text: String(decoding: reply.text, as: UTF8.self), provider: router.providers.name(provider), stage: nil)
-    }
 
     /// Updates reputation and suppressions from a report. `NodeResending.swift` applies the report to the message itself.
     mutating func feedbackReceived(_ event: FeedbackEvent) {
@@ -68,20 +22,11 @@ extension Node {
         case .unsubscribed: break
         case .bounced where event.cause?.isRemembered == true: adoptSuppression(event)
         case .deferred, .bounced:
-            let found = classify(event)
+            let found = router.meaning(of: event)
             if event.kind == .bounced, event.cause?.mayBeHard != false {
                 judgeAddress(event, found, provider)
             }
-            let cause = FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, found)
-            if event.kind == .bounced, let cause {
-                outbound.lanes[upstream].countLateFailure(at: now.instant)
-                router.monitor.record(.reportedFailure(event.smtpReply, cause, provider), of: upstream, at: now.instant)
-            }
-            // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
-            guard found?.against.isThrottling == true || cause == .block || cause == .permission else { return }
-            let recipient = event.recipient.senderKey(user: "")
-            router.monitor.record(
-                .reportedBlock(mail, reply: event.reply, recipient: recipient), of: upstream, at: now.instant)
+            outbound.recordReportedFailure(event, found, mail, at: upstream, &router, now)
         case .complained:
             // A complaint concerns the message and its sender, so it does not affect the upstream's reputation.
             let words = event.text.isEmpty ? "" : ": " + String(decoding: event.text, as: UTF8.self)
@@ -120,4 +65,5 @@ extension Node {
             reason: "on the suppression list of \(event.upstream): \(event.reply)", upstream: event.upstream,
             user: event.user)
     }
+
 }

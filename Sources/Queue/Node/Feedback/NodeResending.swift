@@ -57,7 +57,7 @@ extension Node {
     /// The journal whose owner decides the claim; nil if the claim cannot concern kept mail in this node's journals.
     private func journal(deciding claim: DeliveryClaim) -> JournalID? {
         // The owner may have activated the version, and kept mail, before this node has.
-        guard shared.versions.marked >= 3 else { return nil }
+        guard versions.gate.marked >= 3 else { return nil }
         if let key = queue.key(of: claim.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
         guard claim.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
@@ -87,20 +87,25 @@ extension Node {
             if isSuperseded, !isUndecided, withdrawResend(for: claim, key, ticket) { return }
             return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
-        let deferral = event.kind == .deferred ? deferral(event, after: recipient.lastDeferral) : nil
+        let deferral = event.kind == .deferred ? router.deferral(event, after: recipient.lastDeferral) : nil
         if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
         if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
-        if claim.mayResend { weigh(event, on: position, of: key) }
+        if claim.mayResend { router.weigh(event, on: position, of: key, queue, &waits, rules, &turn) }
         let stands = Asker(ticket: ticket, answer: .sent)
         switch event.kind {
         case .deferred:
-            appendToKept(Record.deferral, [position], of: key, reason: (deferral ?? .deferred).rawValue, stands)
-        case .bounced where claim.mayResend && deservesResend(event) && mayResend(position, of: key):
-            appendToKept(
+            kept.append(
+                Record.deferral, [position], of: key, reason: (deferral ?? .deferred).rawValue, stands, &queue,
+                &journals, now)
+        case .bounced
+        where claim.mayResend && router.deservesResend(event)
+            && waits.mayResend(position, of: key, queue, &router, rules, clock, now):
+            kept.append(
                 { .resend($0, upstream: event.upstream) }, [position], of: key, reason: event.reply,
-                Asker(ticket: ticket, answer: .done))
+                Asker(ticket: ticket, answer: .done), &queue, &journals, now)
         case .bounced, .delivered, .complained, .unsubscribed:
-            appendToKept(Record.discard, [position], of: key, reason: event.kind.rawValue, stands)
+            kept.append(
+                Record.discard, [position], of: key, reason: event.kind.rawValue, stands, &queue, &journals, now)
         }
     }
 
@@ -110,7 +115,9 @@ extension Node {
         guard claim.event.kind == .delivered, claim.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
             !outbound.isSettlingLate(key)
         else { return false }
-        if case .busy(let job) = state, !withdrawWhole(job, of: key) { return false }
+        if case .busy(let job) = state, !outbound.withdrawWhole(job, of: key, &queue, &router, &waits, now) {
+            return false
+        }
         waits.leaveParked([claim.recipient], of: key, in: &queue, now)
         let settlement = Settlement(
             message: key, upstream: claim.event.upstream,
@@ -128,16 +135,16 @@ extension Node {
         var byUpstream: [String: [Int]] = [:]
         for position in queue[key].recipients.indices
         where queue[key].recipients[position].isUnconfirmed && command.recipients?.contains(position) != false
-            && mayResend(position, of: key)
+            && waits.mayResend(position, of: key, queue, &router, rules, clock, now)
         {
             byUpstream[queue[key].recipients[position].upstream, default: []].append(position)
         }
         guard let last = byUpstream.keys.max() else { return turn.emit(.commandAnswer(ticket, .nothingToDo)) }
         for (upstream, positions) in byUpstream.sorted(by: { $0.key < $1.key }) {
-            appendToKept(
+            kept.append(
                 { .resend($0, upstream: upstream) }, positions, of: key, by: command.by,
                 reason: command.reason.isEmpty ? "delivery was not confirmed" : command.reason,
-                upstream == last ? Asker(ticket: ticket, answer: .done) : nil)
+                upstream == last ? Asker(ticket: ticket, answer: .done) : nil, &queue, &journals, now)
         }
     }
 
@@ -151,9 +158,9 @@ extension Node {
             turn.emit(.commandAnswer(ticket, .tryAgain))
             return true
         }
-        appendToKept(
+        kept.append(
             Record.discard, positions, of: key, by: command.by, reason: "cancelled",
-            Asker(ticket: ticket, answer: .done))
+            Asker(ticket: ticket, answer: .done), &queue, &journals, now)
         return true
     }
 
@@ -170,19 +177,4 @@ extension Node {
         removeIfFinished(key)
     }
 
-    // MARK: Routes
-
-    private mutating func mayResend(_ position: Int, of key: MessageKey) -> Bool {
-        let route = route(of: queue[key].recipients[position], key)
-        return hasOtherUpstream(for: position, of: key)
-            && !waits.lifetimes.isOver(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
-    }
-
-    /// Whether the recipient's route has an upstream that has not yet accepted this message for the recipient.
-    mutating func hasOtherUpstream(for position: Int, of key: MessageKey) -> Bool {
-        let recipient = queue[key].recipients[position]
-        let route = route(of: recipient, key)
-        return router.mask(route: route, isNullSender: false) & ~outbound.lanes.mask(
-            of: recipient.failedUpstreams + [recipient.upstream]) != 0
-    }
 }

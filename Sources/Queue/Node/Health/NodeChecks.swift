@@ -32,7 +32,8 @@ extension Node {
                 text(Node.failedLoginsKey, of: $0)?.split(bytes: " ").contains(upstream.name) == true
             }
             let isDue = checks.plan(
-                lane, every: interval, turn: turn, isIdle: isIdle(lane, now), failingPeers: Array(failing), me: replica,
+                lane, every: interval, turn: turn, isIdle: outbound.isIdle(lane, now, router),
+                failingPeers: Array(failing), me: replica,
                 at: now.instant)
             if isDue { due.append(upstream) }
         }
@@ -41,14 +42,6 @@ extension Node {
         }
         cluster.describe(Node.failedLoginsKey, Array(failed.joined(separator: " ").utf8))
         return due
-    }
-
-    /// An upstream that is down gets probes instead. A check must not exceed the cluster's limit on connections either.
-    private func isIdle(_ lane: Int, _ now: Now) -> Bool {
-        router.monitor.health[lane].isUsable && outbound.lanes[lane].pool.open == 0
-            && !router.limits.used(upstream: lane, at: now.instant).contains {
-                $0.name == "connections" && $0.used >= $0.limit
-            }
     }
 
     package mutating func record(
@@ -66,12 +59,4 @@ extension Node {
         }
     }
 
-    mutating func sampleSender(of settlement: Settlement) {
-        guard case .delivered = settlement.verdicts.first?.verdict, let job = settlement.job,
-            let sender = queue[settlement.message].reversePath, let lane = outbound.lanes.index(of: settlement.upstream)
-        else { return }
-        checks.sample(
-            sender, author: queue[settlement.message].author, deliveredBy: lane,
-            of: router.mask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
-    }
 }

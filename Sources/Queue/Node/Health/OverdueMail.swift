@@ -58,7 +58,7 @@ struct OverdueSurvey {
 
     init(of node: borrowing Node, listed: Set<JournalID>, at now: Now) {
         self.now = now
-        limit = node.timeToLeave
+        limit = node.router.timeToLeave
         recent = (now.wall + (.zero - limit))...(now.wall + limit)
         sinceDeparture = node.flow.timeSinceDeparture(at: now)
         providers = node.router.providers
@@ -68,7 +68,8 @@ struct OverdueSurvey {
             lanes.append(
                 LaneState(
                     name: node.outbound.lanes[lane].upstream.name,
-                    isDirect: node.outbound.lanes[lane].upstream.kind == .mx, isWorking: node.isWorking(lane, at: now),
+                    isDirect: node.outbound.lanes[lane].upstream.kind == .mx,
+                    isWorking: node.outbound.isWorking(lane, at: now, node.router),
                     failure: health.isOff ? "the upstream is disabled" : health.lastFailure ?? "no upstream is usable"))
         }
         self.lanes = lanes
@@ -174,7 +175,7 @@ struct OverdueSurvey {
         var reason = FlowCounts.Reason(text: "no connection is ready", upstream: lane.name)
         var isMoving = node.router.monitor.results[index].hasDelivered(since: now.instant + (.zero - limit))
         if node.outbound.lanes[index].waitsForLimit(job.standing) {
-            let isThrottled = node.isThrottled(message.senderKey, at: index, now.instant)
+            let isThrottled = node.router.isThrottled(message.senderKey, at: index, now.instant)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled
         } else if job.hasToken || job.place != .ready(upstream: index) {

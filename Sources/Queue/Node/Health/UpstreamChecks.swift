@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Primitives
 internal import Routing
 package import SMTP
@@ -119,5 +120,17 @@ struct UpstreamChecks: Sendable {
             if against == .concurrency { check.postpone(at: now.instant) } else { check.fail(failure, at: now.instant) }
         }
         checks[lane] = check
+    }
+
+    mutating func sampleSender(
+        of settlement: Settlement, _ queue: borrowing MessageQueue, _ router: Router, _ outbound: borrowing Outbound,
+        _ now: Now
+    ) {
+        guard case .delivered = settlement.verdicts.first?.verdict, let job = settlement.job,
+            let sender = queue[settlement.message].reversePath, let lane = outbound.lanes.index(of: settlement.upstream)
+        else { return }
+        sample(
+            sender, author: queue[settlement.message].author, deliveredBy: lane,
+            of: router.mask(route: queue.jobs[job].route, isNullSender: false), at: now.instant)
     }
 }

@@ -1,3 +1,5 @@
+internal import Cluster
+internal import Journal
 internal import Primitives
 
 /// The compaction that this node's disk is working on, and when the next may start.
@@ -38,5 +40,28 @@ struct Compactor: Sendable {
         let took = now - running.since
         if took > Self.reviewInterval / 4, !isDiskLow { pausedUntil = now + min(took, .seconds(2)) }
         return true
+    }
+
+    mutating func compactNext(_ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
+        guard mayBegin(at: turn.now.instant) else { return }
+        for id in journals.all {
+            guard let checkpoint = journals.usage(of: id)?.checkpointToCompact(at: turn.now.instant),
+                let replica = cluster.journals[id], replica.copy.retiredEnd == nil,
+                replica.copy.end >= checkpoint.upperBound,
+                replica.committed >= checkpoint.upperBound || cluster.settings.has(.compactUncommitted)
+            else { continue }
+            begin(id, at: turn.now.instant)
+            journals[id]?.usage.beginCompaction(at: turn.now.instant)
+            return turn.emit(.cluster(.disk(.compact(id, checkpoint: checkpoint, end: replica.copy.end))))
+        }
+    }
+
+    mutating func compacted(
+        _ id: JournalID, upTo end: UInt64, failure: String?, _ journals: inout JournalTable, _ cluster: ClusterNode,
+        _ diskSpace: DiskSpace, _ turn: inout Turn
+    ) {
+        journals[id]?.usage.endCompaction(upTo: end, hasFailed: failure != nil, at: turn.now.instant)
+        if let failure { turn.log(.compactionFailed(id, reason: failure)) }
+        if self.end(id, isDiskLow: diskSpace.isLow, at: turn.now.instant) { compactNext(&journals, cluster, &turn) }
     }
 }

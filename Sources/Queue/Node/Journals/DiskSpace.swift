@@ -1,4 +1,8 @@
+internal import Cluster
+internal import Journal
 package import Primitives
+internal import Routing
+internal import SMTP
 
 /// Whether this node's disk has room for new mail (`architecture.md`, 'Storage rules').
 struct DiskSpace: Sendable {
@@ -24,6 +28,18 @@ struct DiskSpace: Sendable {
             summary: "\(free) of \(total) free in the data directory",
             effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
             baton: "accepts mail again as soon as there is enough space", you: "free some space: df -h")
+    }
+
+    /// Whether to discard kept mail for space: this disk is nearly too full for new mail, or another replica's disk already is.
+    func isShort(for journal: JournalID, _ cluster: ClusterNode, _ peers: SeenPeers, _ configuration: NodeConfiguration)
+        -> Bool
+    {
+        return isLow
+            || configuration.isBelowMark(free: ByteCount(bytes: free.bytes / 10 * 9), total: total)
+            || cluster.journals[journal]?.replicas.contains {
+                peers.alive.contains($0) && cluster.gossip.text("disk", of: $0) == "low"
+            }
+                == true
     }
 }
 

@@ -1,6 +1,7 @@
 internal import Cluster
 internal import Journal
 internal import Primitives
+internal import SMTP
 
 /// The journals that this node holds. They are in a slab for in-place access: as dictionary values, each change would
 /// cost three allocations (measured 2026-11).
@@ -282,5 +283,35 @@ struct JournalTable: Sendable {
     func backlog(of id: JournalID, stored: UInt64) -> UInt64 {
         let key = key(id)
         return held[key].end - min(held[key].applied, stored)
+    }
+
+    /// Appends a frame and returns its end offset. `pending` is carried out when the frame is committed.
+    @discardableResult
+    mutating func append(_ record: Record, to id: JournalID, then pending: Pending) -> UInt64 {
+        let end = append(record, to: id)
+        follow(id, by: pending)
+        return end
+    }
+
+    /// Updates whether a majority of the current journal's replicas has space for new mail (`architecture.md`, 'Storage
+    /// rules').
+    mutating func checkReplicaSpace(_ cluster: ClusterNode) {
+        hasRoom = true
+        guard let current = current, let replicas = cluster.journals[current]?.replicas, replicas.count > 1
+        else { return }
+        let low = replicas.count { $0 != cluster.settings.me && cluster.gossip.text("disk", of: $0) == "low" }
+        hasRoom = replicas.count - low > replicas.count / 2
+    }
+
+    /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
+    mutating func isCheckpointDue(
+        _ id: JournalID, _ cluster: ClusterNode, _ diskSpace: DiskSpace, _ configuration: NodeConfiguration, _ now: Now
+    ) -> Bool {
+        guard var usage = usage(of: id), usage.finished > 0 else { return false }
+        defer { self[id]?.usage = usage }
+        let replica = cluster.journals[id]
+        return usage.review(
+            configuration.compaction, isSealed: self[id]?.isSealed == true, isDiskLow: diskSpace.isLow,
+            end: replica?.copy.end ?? 0, owner: replica?.owner, at: now.instant)
     }
 }

@@ -1,4 +1,5 @@
 internal import Cluster
+internal import Journal
 internal import Primitives
 
 /// What this node knows of the cluster's members as a whole (`protocol.md`, 'Members').
@@ -29,8 +30,8 @@ struct Members: Sendable {
         leaving = Set(
             disks.filter { records.value(Node.removalKey($0.node), at: now) == Array($0.disk.description.utf8) })
         forgottenNames = Set(
-            records.records(prefix: Node.RecordKey.forgotten, at: now).compactMap {
-                $0.key.removing(prefix: Node.RecordKey.forgotten)?.split(atLast: "/")?.before
+            records.records(prefix: RecordKey.forgotten, at: now).compactMap {
+                $0.key.removing(prefix: RecordKey.forgotten)?.split(atLast: "/")?.before
             })
     }
 
@@ -39,5 +40,23 @@ struct Members: Sendable {
     /// How many replicas a new journal gets. A forgotten node's place stays empty, as it did while that node was down.
     func replicaCount(wanted: Int, among names: Set<String>) -> Int {
         names.union(forgottenNames).count >= wanted ? min(wanted, max(names.count, wanted / 2 + 1)) : wanted
+    }
+
+    mutating func review(_ cluster: inout ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ now: Now) {
+        let disks = cluster.otherNodes + [cluster.settings.me]
+        cluster.describe(Members.gossipKey, Members.announcement(of: disks))
+        recount(cluster, peers)
+        read(records, about: disks, at: now.wall)
+        place(in: cluster.zones)
+    }
+
+    mutating func recount(_ cluster: ClusterNode, _ peers: SeenPeers) {
+        let alive =
+            peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasMoved($0) } + [
+                cluster.settings.me
+            ]
+        count(
+            alive: Set(alive.map(\.node)),
+            announced: Set(alive.compactMap { cluster.gossip.value(Members.gossipKey, of: $0) }))
     }
 }

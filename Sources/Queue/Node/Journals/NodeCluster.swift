@@ -3,30 +3,6 @@ internal import Journal
 package import Primitives
 internal import SMTP
 
-/// The peers that gossip last reported alive, and those whose processes were proved dead.
-struct SeenPeers: Sendable {
-    private(set) var alive: Set<ReplicaID> = []
-    private(set) var dead: Set<ReplicaID> = []
-
-    /// Returns false if its death was known.
-    mutating func recordDeath(of peer: ReplicaID) -> Bool {
-        alive.remove(peer)
-        return dead.insert(peer).inserted
-    }
-
-    /// Logs the changes, and returns whether there were any.
-    mutating func update(live: Set<ReplicaID>, _ turn: inout Turn) -> Bool {
-        guard live != alive else { return false }
-        for peer in live.subtracting(alive).sorted() {
-            dead.remove(peer)
-            turn.log(.peerUp(peer))
-        }
-        for peer in alive.subtracting(live).sorted() { turn.log(.peerDown(peer, isProved: false)) }
-        alive = live
-        return true
-    }
-}
-
 /// Connects the queue to the replication core (`ClusterNode`): ownership changes, retirement and peers.
 extension Node {
     /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the host.
@@ -52,7 +28,7 @@ extension Node {
         case .died(let peer): died(peer)
         case .reverted(let witness):
             cluster.dateRevert(now.wall)
-            storage.damage.revertedAt = now.instant
+            damage.revertedAt = now.instant
             turn.log(.diskReverted(witness: witness))
         case .asked(let peer, let ask): turn.emit(.asked(peer, ask))
         case .answered(let peer, let answer): turn.emit(.answered(peer, answer))
@@ -72,9 +48,6 @@ extension Node {
 
     // MARK: Owning
 
-    /// Whether this node owns the journal, the first frame of its epoch is committed, and `retire` is not appended.
-    func isActive(_ id: JournalID) -> Bool { cluster.phase(of: id) == .active }
-
     private mutating func won(_ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor) {
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         guard let replica = cluster.journals[id] else { return }
@@ -87,20 +60,21 @@ extension Node {
         journals[id]?.wonAt = turn.now.instant
         journals[id]?.predecessor = predecessor
         if replica.copy.isEmpty {
-            journals[id]?.accepter = inbound.accepts.number(of: configuration.replica)
+            journals[id]?.accepter = duplicates.accepts.number(of: configuration.replica)
             let open = OpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
-            append(.open(open), to: id, then: .opened)
+            appendForCore(.open(open), to: id, then: .opened)
         } else {
             // Only the first owner's commits answered clients.
             if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.settled) }
             // A takeover seals the journal.
             journals[id]?.isSealed = true
             if let set = replica.owner?.replicas, set != replica.replicas {
-                append(.replicas(set), to: id, then: .nothing)
+                appendForCore(.replicas(set), to: id)
             }
-            append(.takeover(TakeoverRecord(owner: configuration.replica, time: now.wall)), to: id, then: .tookOver)
+            appendForCore(
+                .takeover(TakeoverRecord(owner: configuration.replica, time: now.wall)), to: id, then: .tookOver)
         }
     }
 
@@ -116,13 +90,13 @@ extension Node {
         let isTransferred = transfers.end(id) != nil && reason == .released
         // Expect resubmissions, unless the journal was retired (`buried`) or transferred, in which case no client awaits a reply.
         if reason != .buried, !isTransferred {
-            inbound.accepts.doubt(configuration.replica)
-            if reason != .released { reportLastAccepts(in: id) }
+            duplicates.accepts.doubt(configuration.replica)
+            if reason != .released { duplicates.reportLastAccepts(in: id, cluster, &turn) }
         }
         // Discard the frames that never reached the core. They exist on no disk.
         if let unwritten = journals.takeUnwritten(of: id) { journals[id]?.end = unwritten.start }
         journals[id]?.unwritten = []
-        for stream in inbound.arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
+        for stream in arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
         while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch) }
         _ = journals[id]?.ends.drain()
         orphanTransactions(of: id, epoch)
@@ -131,7 +105,7 @@ extension Node {
         journals[id]?.reclaimedFrom = nil
         if journals.current == id {
             journals.current = nil
-            checkReplicaSpace()
+            journals.checkReplicaSpace(cluster)
         }
         if journals.upcoming == id { journals.dropUpcoming() }
         if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
@@ -159,12 +133,12 @@ extension Node {
     }
 
     private mutating func retired(_ id: JournalID) {
-        forgetMessages(of: id)
+        journals.forgetMessages(of: id, &queue, &waits, &kept, now)
         // A copy without the `retire` frame may have had accepts that were never committed.
-        if journals[id]?.hasRetire == false { inbound.accepts.cut(id, to: 0) }
+        if journals[id]?.hasRetire == false { duplicates.accepts.cut(id, to: 0) }
         journals[id] = nil
         transfers.forget(id)
-        inbound.suspects.removeTwins(in: id)
+        duplicates.suspects.removeTwins(in: id)
         turn.log(.retired(id))
     }
 
@@ -175,8 +149,8 @@ extension Node {
         // A dead process sends no late outcomes, so stop waiting for them.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
             journals[id]?.predecessor = .gone
-            guard isActive(id) else { continue }
-            for key in unfinished(in: id) where queue.contains(key) && queue.hasOpenAttempt(key) {
+            guard cluster.isActive(id) else { continue }
+            for key in journals.unfinished(in: id, queue) where queue.contains(key) && queue.hasOpenAttempt(key) {
                 for position in queue.undecided(key) {
                     queue[key].recipients[position].state = .waiting(until: now.instant)
                 }
@@ -189,7 +163,7 @@ extension Node {
     mutating func watchPeers() {
         // A former disk of this node is not a peer.
         let live = Set(cluster.live(at: now.instant).filter { $0.node != configuration.replica.node })
-        if peers.update(live: live, &turn) { countMembers() }
+        if peers.update(live: live, &turn) { members.recount(cluster, peers) }
     }
 
     /// The nodes that gossip reports alive, including this one.
@@ -204,6 +178,6 @@ extension Node {
 
     /// Whether an operator has declared this disk permanently gone.
     package func isForgotten(_ disk: ReplicaID, at now: Now) -> Bool {
-        shared.records.value(RecordKey.forgotten(disk), at: now.wall) != nil
+        records.value(RecordKey.forgotten(disk), at: now.wall) != nil
     }
 }

@@ -23,13 +23,16 @@ extension Node {
     private static let checkpointsPerReview = 32
 
     mutating func reviewCompaction() {
-        guard storage.compactor.beginReview(at: now.instant) else { return }
+        guard compactor.beginReview(at: now.instant) else { return }
         var budget = Node.checkpointsPerReview
-        for id in journals.all where isCheckpointDue(id) && budget > 0 && mayAppendCheckpoint(to: id) {
+        for id in journals.all
+        where journals.isCheckpointDue(id, cluster, diskSpace, configuration, now) && budget > 0
+            && mayAppendCheckpoint(to: id)
+        {
             appendCheckpoint(to: id)
             budget -= 1
         }
-        compactNext()
+        compactor.compactNext(&journals, cluster, &turn)
     }
 
     /// Drops every message that is finished now from the journals that this node owns or takes over, without the usual delay.
@@ -39,7 +42,7 @@ extension Node {
             let end = cluster.journals[id]?.copy.end ?? 0
             journals[id]?.usage.requestCheckpoint(after: end)
         }
-        storage.compactor.requestReview(at: now.instant)
+        compactor.requestReview(at: now.instant)
         reviewCompaction()
     }
 
@@ -50,75 +53,37 @@ extension Node {
 
     // MARK: Checkpoints
 
-    /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
-    private mutating func isCheckpointDue(_ id: JournalID) -> Bool {
-        guard var usage = journals.usage(of: id), usage.finished > 0 else { return false }
-        defer { journals[id]?.usage = usage }
-        let replica = cluster.journals[id]
-        return usage.review(
-            configuration.compaction, isSealed: journals[id]?.isSealed == true, isDiskLow: storage.disk.isLow,
-            end: replica?.copy.end ?? 0, owner: replica?.owner, at: now.instant)
-    }
-
     private func mayAppendCheckpoint(to id: JournalID) -> Bool {
-        guard mayWrite(2) || has(.checkpointUnfinalized), state == .serving, isActive(id), let held = journals[id]
+        guard mayWrite(2) || has(.checkpointUnfinalized), state == .serving, cluster.isActive(id),
+            let held = journals[id]
         else { return false }
         // The index must be complete, and no message may be half written: the checkpoint could not list it.
         guard held.isOwned, held.scan == nil, held.openStreams == 0 || has(.checkpointInStream) else { return false }
         // Keep salvaged messages' new frames until the damaged journal is set aside: after a restart they override the old ones.
-        return storage.damage.journals.isEmpty && held.retained <= configuration.compaction.capacity
+        return damage.journals.isEmpty && held.retained <= configuration.compaction.capacity
     }
 
     private mutating func appendCheckpoint(to id: JournalID) {
-        guard let usage = journals.usage(of: id), let uncollected = uncollectedMessages(in: id) else { return }
-        var retained = Set(indexed(in: id).map { queue[$0].id })
+        guard let usage = journals.usage(of: id),
+            let uncollected = journals.uncollectedMessages(in: id, records, configuration, turn)
+        else { return }
+        var retained = Set(journals.indexed(in: id, queue).map { queue[$0].id })
         let unfinished = retained.count
         retained.formUnion(uncollected.map(\.id))
         if !usage.isUrgent, journals[id]?.isSealed == false {
             // Retain recent accepts, from which a restarted node recognises resubmissions. Never list a message that an earlier
             // checkpoint dropped: a replica with its accept, but a gap in place of its outcome, would take it for unfinished.
-            let recent = inbound.accepts.remembered(
+            let recent = duplicates.accepts.remembered(
                 in: id, after: usage.checkpoint?.upperBound ?? 0, at: now.instant)
             retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
         }
         // Compaction drops the attempts that implied it.
-        appendAnswered(upTo: journals.withAnswered(in: id) { $0.end }, to: id)
-        repeatCursor(of: id)
+        journals.appendAnswered(upTo: journals.withAnswered(in: id) { $0.end }, to: id, versions)
+        journals.repeatCursor(of: id, turn)
         let start = journals.end(of: id)
-        let end = append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)
+        let end = journals.append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)
         journals[id]?.usage.noteCheckpoint(start..<end, listsFinished: retained.count > unfinished)
         journals[id]?.usage.countFinished(bytes: uncollected.reduce(0) { $0 + $1.size })
     }
 
-    /// Applies a checkpoint. If the copy has gaps, which may hide outcomes, removes the messages that the checkpoint does not list.
-    mutating func fold(checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID) {
-        if journals[id]?.usage.hasGaps == true, !has(.checkpointIgnored) {
-            let retained = Set(retained)
-            for key in indexed(in: id) where !retained.contains(queue[key].id) { forget(key) }
-        }
-        let listsFinished = retained.count > journals[id]?.retained ?? 0
-        journals[id]?.usage.noteCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
-    }
-
-    // MARK: Compacting copies
-
-    private mutating func compactNext() {
-        guard storage.compactor.mayBegin(at: now.instant) else { return }
-        for id in journals.all {
-            guard let checkpoint = journals.usage(of: id)?.checkpointToCompact(at: now.instant),
-                let replica = cluster.journals[id], replica.copy.retiredEnd == nil,
-                replica.copy.end >= checkpoint.upperBound,
-                replica.committed >= checkpoint.upperBound || has(.compactUncommitted)
-            else { continue }
-            storage.compactor.begin(id, at: now.instant)
-            journals[id]?.usage.beginCompaction(at: turn.now.instant)
-            return turn.emit(.cluster(.disk(.compact(id, checkpoint: checkpoint, end: replica.copy.end))))
-        }
-    }
-
-    mutating func compacted(_ id: JournalID, upTo end: UInt64, failure: String?) {
-        journals[id]?.usage.endCompaction(upTo: end, hasFailed: failure != nil, at: turn.now.instant)
-        if let failure { turn.log(.compactionFailed(id, reason: failure)) }
-        if storage.compactor.end(id, isDiskLow: storage.disk.isLow, at: now.instant) { compactNext() }
-    }
 }

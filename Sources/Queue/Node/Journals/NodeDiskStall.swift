@@ -10,18 +10,18 @@ extension Node {
 
     mutating func watchDisks() {
         let limit = DiskWatch.stallLimit(lease: configuration.lease)
-        let wasStalled = storage.watch.isStalled
-        storage.watch.sample(
+        let wasStalled = diskWatch.isStalled
+        diskWatch.sample(
             isPending: cluster.isWaitingForDisk(), interval: cluster.settings.pulseInterval, limit: limit,
             at: now.instant)
-        if storage.watch.isStalled != wasStalled { turn.log(wasStalled ? .diskResumed : .diskStalled) }
-        if let value = storage.stalls.publish(storage.watch) { cluster.describe(Node.diskWaitKey, value) }
+        if diskWatch.isStalled != wasStalled { turn.log(wasStalled ? .diskResumed : .diskStalled) }
+        if let value = diskStalls.publish(diskWatch) { cluster.describe(Node.diskWaitKey, value) }
 
         var disks = DiskStalls.conditions(
-            of: configuration.replica, storage.watch, peers: peers.alive, cluster.gossip, limit: limit)
+            of: configuration.replica, diskWatch, peers: peers.alive, cluster.gossip, limit: limit)
         disks.isWithdrawn = shouldWithdraw(stalled: disks.stalled)
         cluster.adapt(to: disks)
-        storage.stalls.update(stalled: disks.stalled, at: now.instant)
+        diskStalls.update(stalled: disks.stalled, at: now.instant)
         if disks.isWithdrawn, state == .serving {
             state = .stalled
             stopTakingWork()
@@ -33,7 +33,7 @@ extension Node {
 
     private func shouldWithdraw(stalled: Set<ReplicaID>) -> Bool {
         let isWithdrawn = cluster.settings.disks.isWithdrawn
-        guard storage.watch.advisesWithdrawal(isWithdrawn: isWithdrawn, lease: configuration.lease, at: now.instant)
+        guard diskWatch.advisesWithdrawal(isWithdrawn: isWithdrawn, lease: configuration.lease, at: now.instant)
         else { return false }
         let working = peers.alive.subtracting(stalled)
         return configuration.replicas > 1 && working.count > configuration.replicas / 2

@@ -33,8 +33,8 @@ extension Node {
     /// - Parameter end: The copy's end at this point in the effects. Frames that arrive later are applied after the
     ///   scan.
     mutating func scanAgain(_ id: JournalID, upTo end: UInt64) {
-        forgetMessages(of: id)
-        forgetAccepts(of: id, beyond: end)
+        journals.forgetMessages(of: id, &queue, &waits, &kept, now)
+        duplicates.forgetAccepts(of: id, beyond: end, &journals)
         guard cluster.journals[id] != nil else { return }
         if !journals.contains(id) { journals[id] = HeldJournal(id) }
         journals[id]?.isSealed = false
@@ -42,7 +42,7 @@ extension Node {
         journals[id]?.isTakenOver = false
         journals[id]?.usage.restart()
         journals[id]?.answered.forgetFrames()
-        inbound.suspects.removeTwins(in: id)
+        duplicates.suspects.removeTwins(in: id)
         journals.forgetCursor(of: id)
         turn.emit(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
     }
@@ -65,18 +65,7 @@ extension Node {
         journals[id]?.scan = nil
         for frame in scan.later { fold(frame, of: id) }
         // The takeover may have been committed during the scan.
-        if isActive(id) { tookOver(id) }
+        if cluster.isActive(id) { tookOver(id) }
     }
 
-    // MARK: Messages of one journal
-
-    func unfinished(in id: JournalID) -> [MessageKey] { indexed(in: id).filter { !queue[$0].isOnlyKept } }
-
-    /// The unfinished and the kept messages.
-    func indexed(in id: JournalID) -> [MessageKey] { journals[id]?.messages.filter { queue.contains($0) } ?? [] }
-
-    mutating func forgetMessages(of id: JournalID) {
-        for key in indexed(in: id) { forget(key) }
-        journals[id]?.messages = []
-    }
 }

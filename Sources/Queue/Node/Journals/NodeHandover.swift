@@ -1,19 +1,6 @@
 internal import Cluster
 internal import Primitives
 
-struct Draining: Sendable {
-    var haveSessionsEnded = false
-    /// Whether the drain's timeout has passed.
-    var isOverdue = false
-    /// The value of the cluster record by which an operator asks for a drain.
-    var record: [UInt8]?
-    /// The number of messages handed over since the last tick.
-    var released = 0
-
-    /// Removing messages from the index takes time, so beyond this budget further journals wait for the next turn.
-    var isPaused: Bool { released >= QueueReview.perTurn }
-}
-
 /// Draining: the node starts no new work, finishes what is in flight, and hands over each journal as soon as it is idle
 /// (`protocol.md`, 'Drain and stop').
 extension Node {
@@ -43,7 +30,9 @@ extension Node {
     mutating func stopTakingWork() {
         describeSelf()
         run(.mayClaim(false))
-        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) { close(key) }
+        for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) {
+            outbound.close(key, &queue, &router, &turn)
+        }
         for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &turn) }
     }
 
@@ -76,8 +65,8 @@ extension Node {
         state = .serving
         describeSelf()
         run(.mayClaim(true))
-        for id in journals.all where isActive(id) {
-            for key in unfinished(in: id) { queue.schedule(key) }
+        for id in journals.all where cluster.isActive(id) {
+            for key in journals.unfinished(in: id, queue) { queue.schedule(key) }
         }
         beginDueTries()
         moveOn()
@@ -91,11 +80,11 @@ extension Node {
         for id in journals.all where !draining.isPaused {
             guard let held = journals[id], held.isOwned else { continue }
             let isQuiet =
-                isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
+                cluster.isActive(held.id) && held.pending.isEmpty && held.openStreams == 0 && !busy.contains(id)
                 && (id != journals.current || draining.haveSessionsEnded || state == .stalled)
             guard isQuiet else { continue }
-            if !held.answered.isRecorded, state == .draining, !draining.isOverdue, !storage.disk.isLow {
-                appendAnswered(upTo: held.answered.end, to: id)
+            if !held.answered.isRecorded, state == .draining, !draining.isOverdue, !diskSpace.isLow {
+                journals.appendAnswered(upTo: held.answered.end, to: id, versions)
                 guard journals[id]?.pending.isEmpty == true else { continue }
             }
             draining.released += held.retained

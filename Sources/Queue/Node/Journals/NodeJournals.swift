@@ -9,11 +9,11 @@ extension Node {
 
     /// Ensures that there is, or soon will be, a journal for new mail, by switching to the upcoming one or opening one.
     mutating func moveOn() {
-        guard state == .serving, storage.recovery.isOver else { return }
-        if journals.current == nil, let next = journals.upcoming, isActive(next) {
+        guard state == .serving, recovery.isOver else { return }
+        if journals.current == nil, let next = journals.upcoming, cluster.isActive(next) {
             journals.moveOn()
-            checkReplicaSpace()
-            moveDamaged()
+            journals.checkReplicaSpace(cluster)
+            damage.beginMoving(queue, &journals, cluster, &turn)
         }
         if let next = journals.upcoming, !journals.isOwned(next),
             now.instant - journals.openedAt > Node.openingTimeout + cluster.settings.disks.allowance * 2
@@ -24,22 +24,16 @@ extension Node {
         guard journals.upcoming == nil else { return }
         if let current = journals.current {
             // Replace a journal that has permanently lost a copy, but only if a full set of live replicas is available.
-            guard isLacking(current), let replicas = replicasOfNext(now),
+            guard cluster.isLacking(current), let replicas = replicasOfNext(now),
                 Set(cluster.live(at: now.instant)).isSuperset(of: replicas)
             else { return }
         }
         openJournal()
     }
 
-    /// Whether one of the journal's replicas is on a disk that was replaced or forgotten.
-    private func isLacking(_ id: JournalID) -> Bool {
-        let known = cluster.otherNodes + [configuration.replica]
-        return cluster.journals[id]?.replicas.contains { !known.contains($0) } ?? false
-    }
-
     /// Opens the upcoming journal, if the disk has space and a majority of its replicas is alive.
     private mutating func openJournal() {
-        guard storage.disk.isKnown, !storage.disk.isLow, let replicas = replicasOfNext(now) else { return }
+        guard diskSpace.isKnown, !diskSpace.isLow, let replicas = replicasOfNext(now) else { return }
         let id = JournalID(identifiers.next(at: now.wall))
         journals.opened(id, at: now.instant)
         run(.open(id, replicas))
@@ -51,16 +45,7 @@ extension Node {
         // Check this first: without a majority this function runs after every event, and `journalLoads` visits every journal.
         guard live.count > configuration.replicas / 2 else { return nil }
         return placement(at: now).newSet(
-            live: live, loads: journalLoads, zones: zones, awaitsForgotten: has(.forgottenAwaited))
-    }
-
-    /// How many journals each disk has a copy of, as far as this node knows.
-    var journalLoads: [ReplicaID: UInt64] {
-        var loads: [ReplicaID: UInt64] = [:]
-        for replica in cluster.journals.values {
-            for member in replica.replicas { loads[member, default: 0] += 1 }
-        }
-        return loads
+            live: live, loads: cluster.journalLoads, zones: cluster.zones, awaitsForgotten: has(.forgottenAwaited))
     }
 
     func text(_ key: String, of peer: ReplicaID) -> String? {
@@ -69,9 +54,9 @@ extension Node {
 
     /// Publishes this node's state and features by gossip. Peers use them to choose replicas.
     mutating func describeSelf() {
-        announceVersions()
+        versions.announce(&cluster)
         cluster.describe("state", Array(state.rawValue.utf8))
-        cluster.describe("disk", Array((storage.disk.isLow ? "low" : "ok").utf8))
+        cluster.describe("disk", Array((diskSpace.isLow ? "low" : "ok").utf8))
         cluster.describe("zone", Array(configuration.zone.utf8))
         // No peer reads this key, but status has shown it under `says` since 0.1.0.
         cluster.describe("envelope", Array("1".utf8))
@@ -80,19 +65,11 @@ extension Node {
 
     // MARK: Appending
 
-    /// Appends a frame and returns its end offset. `pending` is carried out when the frame is committed.
-    @discardableResult
-    mutating func append(_ record: Record, to id: JournalID, then pending: Pending) -> UInt64 {
-        let end = journals.append(record, to: id)
-        journals.follow(id, by: pending)
-        switch record {
-        case .open, .takeover, .replicas, .seal, .retire:
-            // These frames change the core's state, which the caller may query next, so pass them on at once.
-            journals.noteClusterFrame(in: id)
-            writeAppended()
-        default: break
-        }
-        return end
+    /// Appends a frame that changes the core's state. The caller may query that next, so it is passed on at once.
+    mutating func appendForCore(_ record: Record, to id: JournalID, then pending: Pending = .nothing) {
+        journals.append(record, to: id, then: pending)
+        journals.noteClusterFrame(in: id)
+        writeAppended()
     }
 
     /// Passes the unwritten frames to the core, so that a turn's frames go to the disk and the replicas in one batch.
@@ -114,7 +91,7 @@ extension Node {
         journals.committed(id, upTo: offset)
         while let pending = journals.popCommitted(of: id) { follow(pending, in: id) }
         retireIfFinished(id)
-        for damaged in storage.damage.journals { setAsideIfMoved(damaged) }
+        for damaged in damage.journals { damage.setAsideIfMoved(damaged, &journals, cluster, &turn) }
     }
 
     private mutating func follow(_ pending: Pending, in id: JournalID) {
@@ -143,7 +120,7 @@ extension Node {
         turn.log(.opened(id))
         moveOn()
         if let current = journals.current, current != id { rollIfFull() }
-        appendFirstCursor(to: id)
+        journals.appendFirstCursor(to: id, &queue)
         // Seal the journal unless it takes clients' mail. It may be a producer's, have opened too late, or been empty at start-up.
         sealIfUnused(id)
     }
@@ -160,11 +137,11 @@ extension Node {
         if journals.upcoming == nil, end >= limit / 4 * 3 || unfinished >= mostUnfinished / 4 * 3 {
             openJournal()
         }
-        guard let next = journals.upcoming, isActive(next),
-            end >= limit || unfinished >= mostUnfinished || isLacking(id)
+        guard let next = journals.upcoming, cluster.isActive(next),
+            end >= limit || unfinished >= mostUnfinished || cluster.isLacking(id)
         else { return }
         journals.moveOn()
-        checkReplicaSpace()
+        journals.checkReplicaSpace(cluster)
         sealIfUnused(id)
     }
 
@@ -172,44 +149,35 @@ extension Node {
     mutating func sealIfUnused(_ id: JournalID) {
         guard id != journals.current, id != journals.upcoming, let journal = journals[id], !journal.isSealed,
             journal.openStreams == 0,
-            isActive(id)
+            cluster.isActive(id)
         else { return }
         journals[id]?.isSealed = true
-        append(.seal, to: id, then: .nothing)
+        appendForCore(.seal, to: id)
     }
 
     mutating func retireIfFinished(_ id: JournalID) {
-        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), isActive(id),
-            isCollected(id)
+        guard journals.isFinished(id) || (has(.retireUnfinished) && id != journals.current), cluster.isActive(id),
+            journals.isCollected(id, records, turn)
         else {
             return
         }
-        append(.retire, to: id, then: .nothing)
+        appendForCore(.retire, to: id)
         journals[id]?.hasRetire = true
     }
 
     // MARK: Disk space
 
-    mutating func diskSpace(free: ByteCount, total: ByteCount) {
-        storage.watch.hasResponded = true
-        storage.disk.measured(free: free, total: total)
-        setDiskLow(storage.disk.isBelowMark(configuration))
-        if storage.disk.isLow { removeCancelled() } else { moveOn() }
+    mutating func diskMeasured(free: ByteCount, total: ByteCount) {
+        diskWatch.hasResponded = true
+        diskSpace.measured(free: free, total: total)
+        setDiskLow(diskSpace.isBelowMark(configuration))
+        if diskSpace.isLow { removeCancelled() } else { moveOn() }
     }
 
     mutating func setDiskLow(_ isLow: Bool) {
-        if isLow != storage.disk.isLow { turn.log(isLow ? .diskLow(free: storage.disk.free) : .diskOK) }
-        storage.disk.isLow = isLow
+        if isLow != diskSpace.isLow { turn.log(isLow ? .diskLow(free: diskSpace.free) : .diskOK) }
+        diskSpace.isLow = isLow
         describeSelf()
     }
 
-    /// Updates whether a majority of the current journal's replicas has space for new mail (`architecture.md`, 'Storage
-    /// rules').
-    mutating func checkReplicaSpace() {
-        journals.hasRoom = true
-        guard let current = journals.current, let replicas = cluster.journals[current]?.replicas, replicas.count > 1
-        else { return }
-        let low = replicas.count { $0 != configuration.replica && text("disk", of: $0) == "low" }
-        journals.hasRoom = replicas.count - low > replicas.count / 2
-    }
 }

@@ -14,24 +14,6 @@ extension Node {
         !members.hasMajority && !configuration.isStandalone
     }
 
-    var zones: Zones {
-        Zones((cluster.otherNodes + [replica]).reduce(into: [:]) { $0[$1] = text("zone", of: $1) })
-    }
-
-    mutating func reviewMembers() {
-        let disks = cluster.otherNodes + [replica]
-        cluster.describe(Members.gossipKey, Members.announcement(of: disks))
-        countMembers()
-        members.read(shared.records, about: disks, at: now.wall)
-        members.place(in: zones)
-    }
-
-    mutating func countMembers() {
-        let alive = peers.alive.filter { cluster.incarnation(of: $0) != nil || cluster.gossip.hasMoved($0) } + [replica]
-        members.count(
-            alive: Set(alive.map(\.node)), announced: Set(alive.compactMap { says(Members.gossipKey, of: $0) }))
-    }
-
     /// `baton node forget`: removes all disks of the named node from the cluster, except a live one that is not being removed.
     mutating func forget(_ ticket: Ticket, _ node: String, acceptsLoss: Bool) {
         func refuse(_ reason: String) { turn.emit(.recorded(ticket, refused: reason)) }
@@ -72,7 +54,7 @@ extension Node {
     mutating func applyGivenUpDisks() {
         for id in cluster.journals.keys {
             let disks = (cluster.journals[id]?.replicas ?? []).filter {
-                shared.records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
+                records.value(RecordKey.forgotten($0), at: now.wall) == Node.givenUp
             }
             if !disks.isEmpty { run(.giveUp(id, Set(disks))) }
         }
@@ -81,8 +63,8 @@ extension Node {
 
 extension Node {
     /// Messages whose last attempt has no outcome in this node's copies of these journals: they may have been delivered.
-    package func undecidedMessages(in journals: Set<JournalID>) -> [MessageID] {
-        journals.flatMap { unfinished(in: $0) }.filter { queue.hasOpenAttempt($0) }
+    package func undecidedMessages(in ids: Set<JournalID>) -> [MessageID] {
+        ids.flatMap { journals.unfinished(in: $0, queue) }.filter { queue.hasOpenAttempt($0) }
             .map { queue[$0].id }.sorted()
     }
 }

@@ -3,31 +3,6 @@ package import Journal
 package import Primitives
 internal import SMTP
 
-/// What start-up must do with a journal's file before the node starts.
-package enum Repair: Hashable, Sendable {
-    case none
-    /// Truncate the file. If `isMarked`, first durably mark the copy as not whole (`protocol.md`, 'Damaged copy').
-    case cut(to: UInt64, isMarked: Bool)
-    /// Leave the damaged file as it is. A single node moves the file's messages to another journal, then sets the file aside.
-    case leave
-}
-
-/// The journals found at start-up, kept until `start` passes them to the core.
-struct Recovery: Sendable {
-    struct Found: Sendable {
-        var promise: Promise?
-        var copy = JournalCopy()
-        var isRetired = false
-        /// Whether this is a single node's journal with intact frames after the damage.
-        var isTorn = false
-    }
-
-    var journals: [JournalID: Found] = [:]
-    /// The effects that `start` emits.
-    var effects: [NodeEffect] = []
-    var isOver = false
-}
-
 /// Start-up: rebuilds the queue from the frames on disk, and claims each journal (`protocol.md`, 'Restart').
 extension Node {
     /// Restores the disks that this node has been in contact with.
@@ -43,18 +18,18 @@ extension Node {
     /// Registers a journal and its promise, before its frames are passed in. A promise may exist without frames.
     package mutating func recover(journal id: JournalID, promise: Promise?, isMarkedDamaged: Bool, at now: Now) {
         turn.advance(to: now)
-        storage.recovery.journals[id] = Recovery.Found(promise: promise)
-        storage.recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
+        recovery.journals[id] = Recovery.Found(promise: promise)
+        recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
         journals[id] = HeldJournal(id)
         identifiers.raise(to: id.ulid)
     }
 
     /// Applies one frame. Frames after damage are skipped here, and read again by `recovered`.
     package mutating func recover(frame: ScannedFrame, of id: JournalID) {
-        guard let found = storage.recovery.journals[id] else { return }
+        guard let found = recovery.journals[id] else { return }
         guard frame.offset == found.copy.end else { return }
-        storage.recovery.journals[id]?.copy.append(frame)
-        if case .retire = frame.record { storage.recovery.journals[id]?.isRetired = true }
+        recovery.journals[id]?.copy.append(frame)
+        if case .retire = frame.record { recovery.journals[id]?.isRetired = true }
         fold(frame, of: id)
     }
 
@@ -64,26 +39,10 @@ extension Node {
     package mutating func recovered(
         journal id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void
     ) rethrows -> Repair {
-        guard let damage = scan.damage else { return .none }
-        if has(.flipTakenForTorn), !scan.framesAfterDamage { return .cut(to: scan.end, isMarked: false) }
-        storage.recovery.effects.append(.note(.damage(id, at: damage.at, reason: damage.description)))
-        self.storage.damage.reports.append("journal \(id): \(damage.description)")
-        // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
-        let isAlone = configuration.replicas == 1 && storage.recovery.journals[id]?.copy.replicas?.count ?? 1 == 1
-        guard isAlone else {
-            storage.recovery.journals[id]?.copy.isWhole = false
-            return .cut(to: scan.end, isMarked: true)
-        }
-        // Do not truncate to nothing: no node would ever claim or retire the empty journal.
-        guard scan.framesAfterDamage || scan.end == 0 else { return .cut(to: scan.end, isMarked: false) }
-        var salvage = Salvage()
-        try readAgain { salvage.add($0) }
-        let report = salvage.finish(scan, tail: .torn)
-        // The file has frame kinds that this version does not know, so leave the salvage to a newer version.
-        guard report.unknownKinds.isEmpty else { return .leave }
-        storage.recovery.journals[id]?.isTorn = true
-        takeSalvaged(report, of: id)
-        return .leave
+        let (repair, salvaged) = try recovery.planRepair(
+            of: id, scan: scan, readAgain: readAgain, &damage, configuration, turn)
+        if let salvaged { takeSalvaged(salvaged, of: id) }
+        return repair
     }
 
     /// Passes the recovered journals to the core, which claims them. A journal for new mail is opened once the disk is
@@ -92,29 +51,29 @@ extension Node {
         turn.advance(to: time)
         turn.exchange(&effects)
         defer { turn.exchange(&effects) }
-        storage.recovery.isOver = true
-        for effect in storage.recovery.effects { turn.emit(effect) }
-        storage.recovery.effects = []
-        for (id, found) in storage.recovery.journals.sorted(by: { $0.key < $1.key }) {
+        recovery.isOver = true
+        for effect in recovery.effects { turn.emit(effect) }
+        recovery.effects = []
+        for (id, found) in recovery.journals.sorted(by: { $0.key < $1.key }) {
             if found.isTorn, !found.isRetired {
                 journals[id]?.isSealed = true
                 journals[id]?.role = .setAside(moved: nil)
-                storage.damage.journals.append(id)
+                damage.journals.append(id)
             } else {
                 // A retired journal has no unfinished messages, even if damage hides their outcomes.
-                if found.isRetired { forgetMessages(of: id) }
+                if found.isRetired { journals.forgetMessages(of: id, &queue, &waits, &kept, now) }
                 cluster.recover(id, copy: found.copy, promise: found.promise, at: now.instant)
                 if journals[id]?.isSealed == false, found.copy.replicas?.count ?? 1 > 1 {
-                    inbound.reports.awaitTakeover(of: id)
+                    duplicates.reports.awaitTakeover(of: id)
                 }
                 if found.copy.isEmpty, configuration.replicas == 1, cluster.otherNodes.isEmpty {
                     carryOut(cluster.abandon(id, at: now.instant))
                 }
             }
         }
-        storage.recovery.journals = [:]
+        recovery.journals = [:]
         // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
-        inbound.accepts.doubtAll()
+        duplicates.accepts.doubtAll()
         state = .serving
         describeSelf()
         applyRecords()
@@ -130,12 +89,12 @@ extension Node {
         journals[id]?.isTakenOver = true
         journals[id]?.refused = []
         journals[id]?.usage.discardLooseBodies()
-        let keys = unfinished(in: id)
+        let keys = journals.unfinished(in: id, queue)
         if journals.hasProducer(id) { journals[id]?.producer.window = keys }
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
         let unanswered = markUnanswered(among: keys, in: id)
         takenOver(id, keys.count, uncertain: Set(uncertain + unanswered).count)
-        confirmAccepts(in: id)
+        duplicates.confirmAccepts(in: id, cluster, &turn)
         for key in uncertain {
             markOpenAttempts(of: key)
             queue[key].isUncertain = !has(.uncertainUnlisted)
@@ -153,7 +112,7 @@ extension Node {
         // Only a known refusal or twin can hold a message: the other clients may well have got their 250.
         var doubled = held.refused
         if !unanswered.isEmpty {
-            let twins = inbound.accepts.withTwins(in: id, at: now.instant)
+            let twins = duplicates.accepts.withTwins(in: id, at: now.instant)
             doubled.formUnion(twins.intersection(unanswered.filter { queue.contains($0) }.map { queue[$0].id }))
         }
         for key in keys
@@ -165,7 +124,7 @@ extension Node {
                     ? "it was rejected while this node was disconnected, and may have been resubmitted through another node"
                     : DuplicateCause.twin.rawValue)
         }
-        retryStranded()
+        transfers.retryStranded(&queue, journals, cluster, now)
         for key in keys where queue.contains(key) { queue.schedule(key) }
         if state == .serving { beginDueTries() }
         // If all messages are finished already, no later event would retire the journal.
@@ -204,22 +163,11 @@ extension Node {
         because reason: String = "the node stopped before this attempt's result was recorded"
     ) {
         queue[key].isUncertain = !has(.uncertainUnlisted)
-        for position in recipients {
-            let recipient = queue[key].recipients[position]
-            statistics.counters.uncertain += 1
-            statistics.recent.add(.uncertain, at: now.instant)
-            turn.log(
-                .result(
-                    Note.Result(
-                        id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
-                        status: .uncertain, code: 0, enhanced: "",
-                        reply: Array(reason.utf8),
-                        attempt: recipient.openAttempt, delay: now.wall - queue[key].accepted, queued: .zero,
-                        transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)))
-            queue[key].recipients[position].openAttempt = 0
-        }
+        statistics.recordUncertain(recipients, of: key, reason: reason, queue, journals, &turn)
+        queue[key].closeAttempts(of: recipients)
         if configuration.uncertain == .hold, !has(.uncertainNotHeld) {
-            appendHold(key, recipients, reason: "it may have been delivered already")
+            journals.appendHold(key, recipients, reason: "it may have been delivered already", &queue, now)
         }
     }
+
 }

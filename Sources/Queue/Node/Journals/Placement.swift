@@ -12,7 +12,7 @@ struct Placement {
     }
 
     private let me: ReplicaID
-    private let replicas: Int
+    let replicas: Int
     private let lease: Duration
     private let healAfter: Duration
     private let balancesZones: Bool
@@ -85,7 +85,7 @@ struct Placement {
     }
 
     private func isForgotten(_ disk: ReplicaID) -> Bool {
-        records.value(Node.RecordKey.forgotten(disk), at: now.wall) != nil
+        records.value(RecordKey.forgotten(disk), at: now.wall) != nil
     }
 
     // MARK: Replica sets

@@ -233,4 +233,8 @@ extension Message {
         recipients[position].failedUpstreams.append(upstream)
         recipients[position].lastReply = command.reason.truncated(toBytes: 256)
     }
+
+    mutating func closeAttempts(of positions: [Int]) {
+        for position in positions { recipients[position].openAttempt = 0 }
+    }
 }

@@ -23,7 +23,7 @@ extension Node {
             return
         }
         // Only the journal's active owner can write the command's frame.
-        guard state == .serving, isActive(queue[key].journal),
+        guard state == .serving, cluster.isActive(queue[key].journal),
             queue[key].pendingCommand == nil, !outbound.isSettlingLate(key)
         else {
             turn.emit(.commandAnswer(ticket, .tryAgain))
@@ -50,30 +50,22 @@ extension Node {
             turn.emit(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
             queue[key].pendingCommand = pending
-            stopJobs(of: key)
+            outbound.stopJobs(of: key, &queue, &router, &waits, &turn)
             if queue[key].jobs == 0 { carryOutPending(key) }
         }
     }
 
     private mutating func retry(_ targets: [Int], of key: MessageKey) -> CommandAnswer {
         guard targets.contains(where: { queue[key].recipients.state($0) != .held }) else { return .nothingToDo }
-        makeDue(targets, of: key)
+        waits.makeDue(targets, of: key, &queue, now)
         // Forcing sends a parked recipient as a probe of its destination.
         outbound.resetSites()
         beginTry(key, forcing: targets)
         for lane in outbound.lanes.indices where waits.stalled.count(for: lane) > 0 {
             router.monitor.probeNow(lane, at: now.instant)
-            probe(lane)
+            outbound.probe(lane, queue, &router, state, &random, &turn)
         }
         return .done
-    }
-
-    private mutating func makeDue(_ targets: [Int], of key: MessageKey) {
-        waits.leaveParked(targets, of: key, in: &queue, now)
-        for position in targets {
-            guard case .waiting = queue[key].recipients[position].state else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
-        }
     }
 
     private mutating func release(_ key: MessageKey, _ pending: PendingCommand) {
@@ -85,7 +77,7 @@ extension Node {
             return
         }
         let asker = Asker(ticket: pending.ticket, answer: .done)
-        append(.release, pending.command, to: released, of: key, asker)
+        journals.append(.release, pending.command, to: released, of: key, asker, &queue, now)
         beginTry(key)
     }
 
@@ -94,30 +86,10 @@ extension Node {
         let held = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == true }
         let free = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == false }
         let (command, asker) = (pending.command, Asker(ticket: pending.ticket, answer: .done))
-        if !held.isEmpty { append(.hold, command, to: held, of: key, free.isEmpty ? asker : nil) }
+        if !held.isEmpty { journals.append(.hold, command, to: held, of: key, free.isEmpty ? asker : nil, &queue, now) }
         guard !free.isEmpty else { return }
-        append(.release, command, to: free, of: key, asker)
+        journals.append(.release, command, to: free, of: key, asker, &queue, now)
         beginTry(key)
-    }
-
-    /// Removes the cancelled recipients whose grace period is over, or all of them when the disk is low.
-    mutating func removeUnrestored(of key: MessageKey) {
-        let expired = queue[key].reviewRemovals(clock, isDiskLow: storage.disk.isLow, now)
-        guard !expired.isEmpty else { return }
-        let command = Command(.cancel, queue[key].id, by: "queue", reason: "not restored in time")
-        append(.cancel, command, to: expired, of: key, nil)
-    }
-
-    /// Withdraws the message's queued jobs and aborts its transactions. Those that have sent the final dot run to their
-    /// outcome.
-    private mutating func stopJobs(of key: MessageKey) {
-        waits.unpark(key, in: &queue, now)
-        for recipient in queue[key].recipients.indices {
-            guard case .busy(let job) = queue[key].recipients[recipient].state else { continue }
-            if !withdrawWhole(job, of: key), case .running(let id) = queue.jobs[job].place {
-                outbound.interrupt(job, on: id, &turn)
-            }
-        }
     }
 
     /// Applies the pending command to its remaining targets, once all transactions have ended.
@@ -141,9 +113,9 @@ extension Node {
                 turn.emit(.commandAnswer(asker.ticket, pending.wasUnanswered ? .unanswered : .nothingToDo))
                 return
             }
-            append(.hold, command, to: free, of: key, asker)
-        case .cancel: append(.cancel, command, to: left, of: key, asker)
-        case .redirect: append(.redirect, command, to: left, of: key, asker)
+            journals.append(.hold, command, to: free, of: key, asker, &queue, now)
+        case .cancel: journals.append(.cancel, command, to: left, of: key, asker, &queue, now)
+        case .redirect: journals.append(.redirect, command, to: left, of: key, asker, &queue, now)
         case .bounce:
             // Keep the command pending until the outcome is written, so that no try begins while the header is read.
             queue[key].pendingCommand = pending
@@ -157,50 +129,8 @@ extension Node {
         }
     }
 
-    /// Appends a command's frame and applies it in memory before the commit, so that no try contradicts the command and no earlier
-    /// command's commit undoes it. Any attempt that the command allows comes later in the journal, and so commits later.
-    private mutating func append(
-        _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey, _ asker: Asker?
-    ) {
-        // Split a list that is too long for one frame: older versions imported messages with any number of recipients.
-        let most = RecipientPolicy.maximumRecipients
-        guard recipients.count <= most else {
-            append(verb, command, to: Array(recipients[..<most]), of: key, nil)
-            return append(verb, command, to: Array(recipients[most...]), of: key, asker)
-        }
-        let (frame, record) = queue[key].apply(verb, command, to: recipients, now)
-        if record.removal != nil { queue.cancelled.append(key) }
-        append(frame, to: queue[key].journal, then: .command(key, verb, record, asker))
-    }
-
     /// The name recorded in place of an operator's when Baton acts by itself.
     static let ownName = "baton"
-
-    mutating func appendCancel(_ key: MessageKey, by: String, reason: String) {
-        let left = queue[key].recipients.indices.filter { !queue[key].recipients[$0].isFinished }
-        append(.cancel, Command(.cancel, queue[key].id, by: by, reason: reason), to: left, of: key, nil)
-    }
-
-    mutating func appendHold(_ key: MessageKey, _ recipients: [Int], reason: String) {
-        append(.hold, Command(.hold, queue[key].id, by: Node.ownName, reason: reason), to: recipients, of: key, nil)
-    }
-
-    /// Holds the message whose `accept` frame was just appended. The submission is answered once both frames are committed.
-    mutating func holdAtAcceptance(_ key: MessageKey, by: String, reason: String) {
-        let journal = queue[key].journal
-        let acceptEnd = journals.end(of: journal)
-        let command = Command(.hold, queue[key].id, by: by, reason: reason)
-        append(.hold, command, to: Array(queue[key].recipients.indices), of: key, nil)
-        journals.commitTogether(from: acceptEnd, in: journal)
-    }
-
-    /// Restores a redirect that was salvaged from a damaged journal.
-    mutating func appendRedirect(_ key: MessageKey, _ recipients: [Int], upstream: String) {
-        let command = Command(
-            .redirect, queue[key].id, by: Node.ownName, reason: "redirected before the journal was damaged",
-            upstream: upstream)
-        append(.redirect, command, to: recipients, of: key, nil)
-    }
 
     mutating func commandCommitted(_ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ asker: Asker?) {
         queue[key].uncommitted -= 1
@@ -208,27 +138,18 @@ extension Node {
         switch verb {
         case .release: break
         // The retry time that was set for the former upstream no longer applies.
-        case .redirect: if !queue[key].isScheduled { makeDue(targets, of: key) }
+        case .redirect: if !queue[key].isScheduled { waits.makeDue(targets, of: key, &queue, now) }
         default:
             // Recipients cancelled with a grace period were logged at that time, so do not log their permanent removal again.
             let isRemoval = verb == .cancel && record.removal == nil
             let text = Array("\(record.by): \(record.reason)".utf8)
             for recipient in targets where !isRemoval || queue[key].removal(of: recipient) == nil {
-                turn.log(.result(commandNote(key, recipient, verb, text)))
+                turn.log(.result(statistics.commandResult(key, recipient, verb, text, queue, journals, now)))
             }
         }
         if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
         if verb == .redirect, state == .serving { beginTry(key, forcing: targets) }
         removeIfFinished(key)
-    }
-
-    private func commandNote(_ key: MessageKey, _ recipient: Int, _ verb: Command.Verb, _ text: [UInt8]) -> Note.Result
-    {
-        Note.Result(
-            id: queue[key].id, to: queue[key].recipients[recipient].address.bytes, upstream: "", remote: "",
-            status: verb == .hold ? .held : .cancelled, code: 0, enhanced: "",
-            reply: text, attempt: 0, delay: now.wall - queue[key].accepted,
-            queued: .zero, transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)
     }
 
     mutating func enableUpstream(_ lane: Int, _ isEnabled: Bool) {
@@ -237,13 +158,10 @@ extension Node {
         if isEnabled {
             router.monitor.probeNow(lane, at: now.instant)
             resumeMail(for: lane)
-            probe(lane)
+            outbound.probe(lane, queue, &router, state, &random, &turn)
         } else {
-            for key in outbound.lanes[lane].pool.idle { close(key) }
-            for key in outbound.lanes[lane].drain() {
-                leaveLane(key, lane)
-                place(key)
-            }
+            for key in outbound.lanes[lane].pool.idle { outbound.close(key, &queue, &router, &turn) }
+            reroute(outbound.lanes[lane].drain(), from: lane)
         }
     }
 }

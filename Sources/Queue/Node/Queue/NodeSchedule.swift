@@ -8,6 +8,8 @@ internal import SMTP
 extension Node {
     /// The retry interval for mail that no configured upstream can take. A reload also retries it.
     private static let unroutableRetry = Duration.minutes(10)
+    /// Postponed mail is retried this often, because other nodes may give back quota that they have reserved.
+    static let quotaRetry = Duration.minutes(1)
     private static let triesPerTurn = 1000
 
     /// Starts the tries that are due, at most `triesPerTurn` of them.
@@ -24,28 +26,28 @@ extension Node {
     /// - Parameter stored: The result of the suppression lookup for which this try has waited.
     mutating func beginTry(_ key: MessageKey, forcing forced: [Int] = [], stored: StoredSuppressions? = nil) {
         guard queue[key].isCommitted, queue[key].pendingCommand == nil,
-            isActive(queue[key].journal), !isPaused(queue[key].journal)
+            cluster.isActive(queue[key].journal), !isPaused(queue[key].journal)
         else { return }
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
         if queue[key].hasRemovals {
-            removeUnrestored(of: key)
+            journals.removeUnrestored(of: key, &queue, diskSpace, clock, now)
             if queue[key].isCancelled { return queue.schedule(key) }
         }
         if queue[key].isScheduled, queue.isHeldBack(key, clock, now) { return queue.schedule(key) }
         decideOpenAttempts(key)
         if isQuarantined(key) { return holdQuarantined(key) }
-        if stored == nil, awaitsLookup(key, forcing: forced) { return }
+        if stored == nil, suppressions.beginLookup(key, forcing: forced, queue, configuration, &turn) { return }
         applyRules(to: key, stored: stored ?? StoredSuppressions())
         var due = queue[key].recipients.due(at: now.instant)
         var urgent: [Int] = []
         if !forced.isEmpty {
             (urgent, due) = (Set(due).intersection(forced).sorted(), Set(due).subtracting(forced).sorted())
         }
-        if router.hasWindows { waitForOpening(&due, of: key) }
+        if router.hasWindows { waits.waitForOpening(&due, of: key, &queue, &router, rules, now) }
         // Stop waiting for upstreams to recover only if a recipient is due now.
         if !due.isEmpty || !urgent.isEmpty { queue[key].awaited = 0 }
-        if !waits.destinations.isEmpty { park(&due, of: key) }
+        if !waits.destinations.isEmpty { waits.park(&due, of: key, &queue, router, &egress, now) }
         if !urgent.isEmpty { due += urgent }
         makeJobs(of: due, key)
         if queue.contains(key) { queue.schedule(key) }
@@ -68,93 +70,17 @@ extension Node {
         if recipients.count == 1 {
             let only = recipients[0]
             let isRetry = releasedBy != nil || queue[key].isBacklog || queue[key].recipients.read(only) { $0.tries > 0 }
-            let grouping = routeRecipient(only, key, releasedBy)
-            let job = claimJob(
+            let grouping = waits.routeRecipient(only, key, releasedBy, &queue, &router, rules, now)
+            let job = waits.createJob(
                 grouping, only == 0 ? [0] : [UInt32(only)], key, isRetry: isRetry, isCounted: releasedBy != nil,
-                now.wall)
+                now.wall, &queue, router, now)
             return place(job)
         }
-        for job in claimJobs(of: recipients, key, releasedBy: releasedBy, begun: now.wall) {
+        for job in waits.createJobs(
+            of: recipients, key, releasedBy: releasedBy, begun: now.wall, &queue, &router, rules, now)
+        {
             if queue.jobs.contains(job) { place(job) }
         }
-    }
-
-    /// Like `makeJobs`, but returns the jobs without routing them.
-    mutating func claimJobs(of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime)
-        -> [JobKey]
-    {
-        var isRetry = releasedBy != nil || queue[key].isBacklog
-        var groups: [(grouping: JobGrouping, recipients: [UInt32])] = []
-        var indices: [JobGrouping: Int] = [:]
-        for position in recipients {
-            if queue[key].recipients[position].tries > 0 { isRetry = true }
-            let grouping = routeRecipient(position, key, releasedBy)
-            if let known = groups.first?.grouping == grouping ? 0 : indices[grouping] {
-                groups[known].recipients.append(UInt32(position))
-            } else {
-                if !groups.isEmpty { indices[grouping] = groups.count }
-                groups.append((grouping, [UInt32(position)]))
-            }
-        }
-        return groups.enumerated().map { number, group in
-            // `Destinations.release` has already counted the first job against the window.
-            let isCounted = releasedBy != nil && number == 0
-            return claimJob(group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun)
-        }
-    }
-
-    private struct JobGrouping: Hashable {
-        let route: Int
-        let provider: ProviderID
-        let counted: DestinationKey?
-        let isInternationalized: Bool
-        /// The address has no ASCII form.
-        let needsSMTPUTF8: Bool
-        let greylisting: Greylisting?
-        /// The upstreams that accepted this recipient but did not deliver it. A resend must not use them.
-        let failed: Router.Mask
-    }
-
-    /// Routes one recipient, and increments its count of tries.
-    private mutating func routeRecipient(_ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?)
-        -> JobGrouping
-    {
-        let recipient = queue[key].recipients[position]
-        let address = recipient.address
-        queue[key].recipients[position].tries += 1
-        return JobGrouping(
-            route: route(of: recipient, key),
-            provider: router.providers.provider(of: address.domainKey),
-            counted: releasedBy ?? (waits.destinations.isEmpty ? nil : waits.destinations.limited(address)),
-            isInternationalized: address.isInternationalized,
-            needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
-            failed: queue[key].wasResent && recipient.redirect.isEmpty
-                ? outbound.lanes.mask(of: recipient.failedUpstreams) : 0)
-    }
-
-    mutating func route(of recipient: Recipient, _ key: MessageKey) -> Int {
-        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
-        return redirection(of: recipient, now)
-            ?? router.route(sender: sender, recipient: recipient.address, marks: marks)
-    }
-
-    private mutating func claimJob(
-        _ grouping: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
-        _ begun: WallTime
-    ) -> JobKey {
-        let first = Int(recipients[0])
-        let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
-        let job = Job(
-            message: key, recipients: recipients, route: grouping.route, generation: waits.review.generation,
-            provider: grouping.provider, tried: grouping.failed, isRetry: isRetry,
-            begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
-            priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0, countedBy: grouping.counted,
-            greylisting: grouping.greylisting)
-        if let counted = grouping.counted, !isCounted { waits.destinations.began(counted) }
-        queue[key].jobs += 1
-        let jobKey = queue.jobs.insert(job)
-        queue.claim(jobKey)
-        return jobKey
     }
 
     /// Applies `delivery.uncertain` to due recipients that a former owner may have delivered.
@@ -170,28 +96,29 @@ extension Node {
     mutating func place(_ key: JobKey) {
         let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
         defer { mark.end() }
-        if !waits.destinations.isEmpty, parkLimited(of: key) { return }
+        if !waits.destinations.isEmpty, waits.parkLimited(of: key, &queue, router, &egress, now) { return }
         if router.monitor.direct != 0 {
             if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
                 return continueDetour(of: key, lane)
             }
             queue.jobs[key].direct = nil
-            probeDirect(for: key)
+            outbound.probeDirect(for: key, queue, &router, state, &random, &turn)
         }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
-        let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
-        let request = prepareRequest(for: key, withoutQuota: withoutQuota, isNullSender: isNullSender)
+        let withoutQuota = outbound.upstreamsWithoutQuota(for: key, isNullSender: isNullSender, queue, router)
+        let request = outbound.prepareRequest(
+            for: key, withoutQuota: withoutQuota, isNullSender: isNullSender, &queue, &router)
         var choice = router.select(request, idle: outbound.lanes.idleMask, random: &random, at: now.instant)
         if withoutQuota != 0, choice == .exhausted || choice == .noneUsable {
             choice = .noneFree(until: now.instant + Node.quotaRetry)
-            noteWaitingForQuota(key, at: withoutQuota)
+            outbound.recordWaitForQuota(key, at: withoutQuota, queue, now)
         }
         switch choice {
         case .upstream(let lane), .probe(let lane):
             if !outbound.lanes[lane].isDirect {
-                enqueue(key, lane)
+                outbound.enqueue(key, lane, &queue, &router, now)
             } else {
-                for part in queue.splitByDomain(key) { enqueue(part, lane) }
+                for part in queue.splitByDomain(key) { outbound.enqueue(part, lane, &queue, &router, now) }
             }
             pump(lane)
         case .noneTrusted, .noneFree, .noneUsable, .exhausted: endTry(of: key, choice)
@@ -201,19 +128,13 @@ extension Node {
     /// Keeps a job at the upstream where it has another host or source address to try.
     private mutating func continueDetour(of key: JobKey, _ lane: Int) {
         guard queue.jobs[key].lacking.has(upstream: lane) else {
-            enqueue(key, lane)
+            outbound.enqueue(key, lane, &queue, &router, now)
             return pump(lane)
         }
         // The first host could carry the message, so the next one's lack must not bounce it.
         outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
         queue.jobs[key].lacking = 0
         divert(key, lane, during: nil)
-    }
-
-    private mutating func enqueue(_ key: JobKey, _ lane: Int) {
-        outbound.stalls.recordActivity(at: now.instant)
-        outbound.lanes[lane].admit(key, &queue.jobs[key])
-        enterLane(key, lane)
     }
 
     /// Handles a job that no upstream can take now: it is stalled, postponed, deferred, bounced or downgraded to ASCII.
@@ -243,11 +164,11 @@ extension Node {
         case .noneFree(let free) where job.tried == 0:
             postpone(
                 key, until: free, Reply(451, 4, 4, 5, "Every upstream on this message's route has reached its limits"),
-                as: delayAtLimit(of: key))
+                as: outbound.delayAtLimit(of: key, queue, router, now))
         case .noneTrusted, .noneFree, .noneUsable, .exhausted:
             let reply =
                 job.failures?.last?.reply ?? Reply(451, 4, 4, 4, "No upstream on its route can accept this message")
-            awaitUnusableUpstreams(for: key)
+            waits.awaitUnusableUpstreams(for: key, &queue, router)
             end(key, with: job.recipients.map { ($0, .deferred(reply)) })
         }
     }
@@ -273,7 +194,7 @@ extension Node {
         let upstreams = router.mask(route: queue.jobs[key].route, isNullSender: isNullSender)
         // If the route has no upstream, wait for any.
         if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: upstreams == 0 ? .max : upstreams) }
-        if egress.faulty != 0 { noteWaiting(message, onRoute: queue.jobs[key].route) }
+        if egress.faulty != 0 { egress.recordWaiting(message, onRoute: queue.jobs[key].route, queue, router) }
         let again = max(time, now.instant) + .seconds(1) + (spread ?? .minutes(1)) * random.fraction()
         queue[message].undoTry(of: recipients, until: again)
         for recipient in recipients {
@@ -283,52 +204,11 @@ extension Node {
         endJob(key)
     }
 
-    /// Describes a job for the router, and tells the router how long the queues are.
-    private mutating func prepareRequest(for key: JobKey, withoutQuota: Router.Mask, isNullSender: Bool)
-        -> RoutingRequest
-    {
-        for lane in outbound.lanes.indices { router.ready[lane] = outbound.lanes[lane].countWaiting() }
-        var request = RoutingRequest(
-            route: queue.jobs[key].route, mail: queue.mail(of: key), isNullSender: isNullSender)
-        request.tried = queue.jobs[key].tried
-        request.unable = queue.jobs[key].lacking | withoutQuota
-        request.stalled = queue.jobs[key].stalledAt
-        request.preferred = queue.jobs[key].greylisting?.lane
-        return request
-    }
-
-    /// Whether an upstream that is not congested, and not in `stalled`, could start the job soon.
-    mutating func hasAlternative(for key: JobKey, stalled: Router.Mask = 0) -> Bool {
-        let isNullSender = queue[queue.jobs[key].message].reversePath == nil
-        let withoutQuota = upstreamsWithoutQuota(for: key, isNullSender: isNullSender)
-        var request = prepareRequest(for: key, withoutQuota: withoutQuota, isNullSender: isNullSender)
-        request.stalled |= stalled
-        return router.hasAlternative(for: request, random: &random, at: now.instant)
-    }
-
-    /// Removes a job from its lane. Returns false if it is running, or its outcome is being written.
-    mutating func withdraw(_ key: JobKey) -> Bool {
-        switch queue.jobs[key].place {
-        case .ready(let lane):
-            outbound.lanes[lane].remove(key, at: queue.jobs[key].standing)
-            leaveLane(key, lane)
-        case .unplaced: break
-        case .running, .settling: return false
+    /// Chooses upstreams again for jobs that were taken out of a lane.
+    mutating func reroute(_ jobs: [JobKey], from lane: Int) {
+        for key in jobs {
+            outbound.leaveLane(key, lane, &queue, &router, now)
+            place(key)
         }
-        return true
-    }
-
-    /// The retry interval after this many tries on a route, with ±10 % jitter.
-    ///
-    /// - Parameter age: The message's age. It caps the interval, so that extra tries, as after a reload, do not lengthen the wait.
-    mutating func retryWait(tries: UInt32, age: Duration, route: Int?) -> Duration {
-        let steps = route.flatMap { router.retry(route: $0) } ?? configuration.retry
-        var (step, earliest) = (steps.first ?? .minutes(5), Duration.zero)
-        for next in steps.prefix(Int(tries)).dropFirst() {
-            earliest += step * 0.9
-            if age < earliest { break }
-            step = next
-        }
-        return step * (0.9 + 0.2 * random.fraction())
     }
 }

@@ -1,3 +1,6 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -67,5 +70,43 @@ extension MessageQueue {
         jobs[key].greylisting?.failedToConnect()
         let job = jobs[key]
         for recipient in job.recipients { self[job.message].recipients[Int(recipient)].greylisting = job.greylisting }
+    }
+
+    func isInFlight(_ key: MessageKey, _ now: Now) -> Bool {
+        contains(key)
+            && self[key].recipients.contains { recipient in
+                switch recipient.state {
+                case .busy, .stalled: true
+                case .waiting(let due): due <= now.instant
+                case .parked, .held, .finished: false
+                }
+            }
+    }
+
+    /// Records or clears a recipient's greylisting after a rejection.
+    mutating func recordGreylisting(
+        _ meaning: Classification, of recipient: UInt32, _ key: MessageKey, by lane: Int, from source: Int?
+    ) {
+        self[key].recipients[Int(recipient)].greylisting =
+            meaning.replyClass == .greylisted ? Greylisting(lane: lane, source: source) : nil
+    }
+
+    func refusalPlace(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID) -> RecentRefusals.Place {
+        RecentRefusals.Place(self[key].recipients[Int(recipient)].address, provider)
+    }
+
+    /// Finding the recipients of a parked entry visits all recipients of its message, so large messages use more budget.
+    func searchCost(of key: MessageKey) -> Int { self[key].recipients.count / 10 }
+
+    func ownMessage(_ id: ULID, _ cluster: ClusterNode) -> MessageKey? {
+        key(of: MessageID(id)).flatMap { self[$0].isCommitted && cluster.isActive(self[$0].journal) ? $0 : nil }
+    }
+
+    func envelopeOptions(of id: MessageID) -> EnvelopeOptions? {
+        key(of: id).map { key in
+            var options = self[key].envelopeOptions
+            options.hold = self[key].isScheduled ? .until(self[key].start) : nil
+            return options
+        }
     }
 }

@@ -81,47 +81,33 @@ extension Node {
         let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
-            if job.generation < waits.review.routesChanged || hasOtherRule(key) {
+            if job.generation < waits.review.routesChanged || waits.hasOtherRule(key, queue, rules) {
                 outdated.append((queue[job.message].id, key))
             }
         }
         // Restart their tries, oldest message first. Running transactions continue.
         for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
             let key = queue.jobs[job].message
-            guard queue[key].pendingCommand == nil, withdrawWhole(job, of: key) else { continue }
+            guard queue[key].pendingCommand == nil, outbound.withdrawWhole(job, of: key, &queue, &router, &waits, now)
+            else { continue }
             beginTry(key)
         }
         if queue.jobs.count == 0 { waits.review.forgetRuleChanges() }
-    }
-
-    private func hasOtherRule(_ key: JobKey) -> Bool {
-        let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
-        return generation != waits.review.generation
-            && queue.jobs[key].recipients.contains {
-                waits.review.hasRuleChanged(
-                    for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
-                    || senderHold(on: queue[message].recipients[Int($0)], of: message) != nil
-            }
     }
 
     /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
     /// paused. False if the job may proceed.
     mutating func takeBackForRule(_ key: JobKey, _ lane: Int) -> Bool {
         let message = queue.jobs[key].message
-        guard hasOtherRule(key) || waitsForJournal(key, at: lane) || mayHaveUnsubscribed(key),
+        guard
+            waits.hasOtherRule(key, queue, rules) || transfers.waitsForJournal(key, at: lane, queue, journals)
+                || suppressions.mayHaveUnsubscribed(key, queue),
             queue[message].pendingCommand == nil
         else { return false }
-        leaveLane(key, lane)
-        returnRecipients(of: key, to: message)
+        outbound.leaveLane(key, lane, &queue, &router, now)
+        waits.returnRecipients(of: key, to: message, &queue, now)
         queue.scheduleAfterJob(message, at: now.instant)
         return true
     }
 
-    /// A job that is leaving a stalled upstream goes on during a handover: the next owner would begin with the same stall.
-    private func waitsForJournal(_ key: JobKey, at lane: Int) -> Bool {
-        let journal = queue[queue.jobs[key].message].journal
-        let stalled = queue.jobs[key].stalledAt
-        return journals.isPaused(journal)
-            || transfers.isPaused(journal) && (stalled == 0 || stalled.has(upstream: lane))
-    }
 }

@@ -120,11 +120,11 @@ extension Node {
     }
 
     private mutating func giveUpStalled(_ key: MessageKey, after failed: Router.Mask) {
-        let reply = unreachableReply(failed.trailingZeroBitCount)
+        let reply = outbound.unreachableReply(failed.trailingZeroBitCount, router)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)
-        for job in claimJobs(of: waiting, key, begun: now.wall) {
-            uncount(job)
+        for job in waits.createJobs(of: waiting, key, begun: now.wall, &queue, &router, rules, now) {
+            waits.uncount(job, &queue, now)
             let recipients = queue.jobs[job].recipients
             let lifetime = router.lifetime(route: queue.jobs[job].route)
             if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, clock, now) {

@@ -1,4 +1,9 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
 internal import Primitives
+internal import Routing
+internal import SMTP
 
 /// The messages that wait for something other than their retry time, and the lifetimes that limit all waiting.
 struct Waits: Sendable {
@@ -40,5 +45,84 @@ struct Waits: Sendable {
         for position in taken { queue[key].recipients[position].state = .waiting(until: now.instant) }
         destinations.unpark(entry)
         return taken
+    }
+
+    mutating func makeDue(_ targets: [Int], of key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
+        leaveParked(targets, of: key, in: &queue, now)
+        for position in targets {
+            guard case .waiting = queue[key].recipients[position].state else { continue }
+            queue[key].recipients[position].state = .waiting(until: now.instant)
+        }
+    }
+
+    /// Records that a deferred job could not fail over to the upstreams that are down or disabled.
+    mutating func awaitUnusableUpstreams(for job: JobKey, _ queue: inout MessageQueue, _ router: Router) {
+        let key = queue.jobs[job].message
+        let allowed = router.mask(route: queue.jobs[job].route, isNullSender: queue[key].reversePath == nil)
+        let missed =
+            allowed & ~(router.usableUpstreams(for: job, queue) | queue.jobs[job].tried | queue.jobs[job].lacking)
+        guard missed != 0 else { return }
+        upstreams.recordMissed(missed)
+        upstreams.add(key, of: &queue, awaiting: missed)
+    }
+
+    /// Handles the end of a try in which no upstream accepted the failed recipients.
+    mutating func recordUndelivered(
+        _ found: TransactionFindings, _ settlement: Settlement, _ job: JobKey, _ queue: inout MessageQueue,
+        _ router: inout Router, _ now: Now
+    ) {
+        guard settlement.continuing.isEmpty, settlement.verdicts.contains(where: { $0.verdict.isDeferred }) else {
+            return
+        }
+        // One small site's trouble is not the upstream's.
+        let isOfSite = queue.jobs[job].provider == .other && found.failed.allSatisfy { $0.failure.cause == .unknown }
+        let awaited = queue.jobs[job].tried & ~(isOfSite ? router.monitor.direct : 0)
+        upstreams.add(settlement.message, of: &queue, awaiting: awaited)
+        if found.isAccessRefused { upstreams.scheduleProbes(of: awaited, among: router.upstreams.indices, now) }
+        awaitUnusableUpstreams(for: job, &queue, router)
+        if found.objection?.kind == .spam, found.evidence.refusal == nil { return }
+        guard found.evidence.delivered == 0, !found.evidence.isKnownDestinationFault else { return }
+        for failure in queue.jobs[job].failures ?? [] where router.upstreams[failure.upstream].kind != .mx {
+            router.monitor.record(.delayed(failure.reply), of: failure.upstream, at: now.instant)
+        }
+    }
+
+    func expireLate(
+        _ settlement: inout Settlement, _ queue: inout MessageQueue, _ router: Router, _ clock: ClockState,
+        _ configuration: NodeConfiguration, _ now: Now
+    ) {
+        guard settlement.verdicts.contains(where: { $0.verdict.isDeferred }), let job = settlement.job,
+            lifetimes.isOver(
+                queue[settlement.message], route: router.lifetime(route: queue.jobs[job].route),
+                begun: queue.jobs[job].begun, clock, now)
+        else { return }
+        for position in settlement.verdicts.indices {
+            switch settlement.verdicts[position].verdict {
+            case .deferred(let reply): settlement.verdicts[position].verdict = .expired(reply)
+            case .unanswered(let reason) where configuration.uncertain == .resend:
+                settlement.verdicts[position].verdict = .expired(Reply(451, 4, 4, 2, reason))
+                queue[settlement.message].isUncertain = true
+            default: break
+            }
+        }
+    }
+
+    func hasOtherRule(_ key: JobKey, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
+        let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
+        return generation != review.generation
+            && queue.jobs[key].recipients.contains {
+                review.hasRuleChanged(
+                    for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
+                    || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
+            }
+    }
+
+    func mayResend(
+        _ position: Int, of key: MessageKey, _ queue: borrowing MessageQueue, _ router: inout Router,
+        _ rules: MailRules, _ clock: ClockState, _ now: Now
+    ) -> Bool {
+        let route = router.route(of: queue[key].recipients[position], key, queue, rules, now)
+        return router.hasOtherUpstream(for: position, of: key, queue, rules, now)
+            && !lifetimes.isOver(queue[key], route: router.lifetime(route: route), begun: now.wall, clock, now)
     }
 }

@@ -40,13 +40,10 @@ package struct Ban: Hashable, Sendable {
 
 extension Node {
     package func ban(of address: String, at now: Now) -> Ban? {
-        guard shared.records.has(kind: Ban.kind), shared.records.value(Ban.prefix + address, at: now.wall) != nil else {
-            return nil
-        }
-        return shared.records.record(Ban.prefix + address).flatMap { Ban($0) }
+        records.ban(of: address, at: now)
     }
 
-    package func banCount(at now: Now) -> Int { shared.records.count(ofKind: Ban.kind, at: now.wall) }
+    package func banCount(at now: Now) -> Int { records.count(ofKind: Ban.kind, at: now.wall) }
 
     /// The values that the other live nodes have published by gossip under this key.
     package func said(_ key: String, at now: Now) -> [[UInt8]] {

@@ -8,30 +8,30 @@ extension Node {
     ///
     /// - Returns: The quarantined items; `NodeEffect.quarantineChanged` reports later changes.
     package mutating func recover(crashes: [Crash], at now: Now) -> Set<ULID> {
-        shared.quarantine.record(crashes, in: &shared.records, now)
-        return shared.quarantine.current.items
+        quarantined.record(crashes, in: &records, now)
+        return quarantined.current.items
     }
 
-    package var hasUnrecordedCrashes: Bool { !shared.quarantine.unrecorded.isEmpty }
+    package var hasUnrecordedCrashes: Bool { !quarantined.unrecorded.isEmpty }
 
-    package var quarantine: Quarantine { shared.quarantine.current }
+    package var quarantine: Quarantine { quarantined.current }
 
     func isQuarantined(_ key: MessageKey) -> Bool {
-        !shared.quarantine.current.entries.isEmpty && shared.quarantine.current.entries[queue[key].id.ulid] != nil
+        !quarantined.current.entries.isEmpty && quarantined.current.entries[queue[key].id.ulid] != nil
     }
 
     /// Called when the records change, and with each heartbeat.
     mutating func applyQuarantine() {
-        if let before = shared.quarantine.update(from: shared.records, now) {
-            let items = shared.quarantine.current.items
+        if let before = quarantined.update(from: records, now) {
+            let items = quarantined.current.items
             if items != before { turn.emit(.quarantineChanged(items)) }
             // A quarantined message that could not be held has no due time, so schedule it when its quarantine ends.
             for id in before.subtracting(items).sorted() {
-                if let key = ownMessage(id) { queue.schedule(key) }
+                if let key = queue.ownMessage(id, cluster) { queue.schedule(key) }
             }
         }
-        for id in shared.quarantine.current.entries.keys.sorted() {
-            if let key = ownMessage(id) { holdQuarantined(key) }
+        for id in quarantined.current.entries.keys.sorted() {
+            if let key = queue.ownMessage(id, cluster) { holdQuarantined(key) }
         }
     }
 
@@ -45,7 +45,4 @@ extension Node {
         command(turn.makeTicket(), hold)
     }
 
-    private func ownMessage(_ id: ULID) -> MessageKey? {
-        queue.key(of: MessageID(id)).flatMap { queue[$0].isCommitted && isActive(queue[$0].journal) ? $0 : nil }
-    }
 }

@@ -38,16 +38,16 @@ package enum SuppressionRequest: Sendable {
 extension Node {
     mutating func handle(_ event: SuppressionEvent) {
         switch event {
-        case .storeOpened: shared.suppressions.index.beginLoading()
-        case .keys(let hashes): for hash in hashes { shared.suppressions.index.insert(hash) }
-        case .keysLoaded: shared.suppressions.index.endLoading()
-        case .behind(let isBehind): shared.suppressions.index.setBehind(isBehind)
-        case .unsubscribed: shared.suppressions.index.recordUnsubscription(at: now.instant)
-        case .moved(let records):
-            shared.records.drop(records)
+        case .storeOpened: suppressions.index.beginLoading()
+        case .keys(let hashes): for hash in hashes { suppressions.index.insert(hash) }
+        case .keysLoaded: suppressions.index.endLoading()
+        case .behind(let isBehind): suppressions.index.setBehind(isBehind)
+        case .unsubscribed: suppressions.index.recordUnsubscription(at: now.instant)
+        case .moved(let moved):
+            records.drop(moved)
             recordsChanged()
         case .found(let ticket, let stored):
-            guard let (key, forced) = shared.suppressions.index.resumeTry(ticket), queue.contains(key)
+            guard let (key, forced) = suppressions.index.resumeTry(ticket), queue.contains(key)
             else { return }
             guard state == .serving else { return queue.schedule(key) }
             beginTry(key, forcing: forced, stored: stored)
@@ -55,40 +55,16 @@ extension Node {
     }
 
     /// The suppressions that are still in the cluster records, including removed and expired ones.
-    package mutating func suppressionRecords() -> [ClusterRecord] { shared.records.all(ofKind: Suppression.kind) }
+    package mutating func suppressionRecords() -> [ClusterRecord] { records.all(ofKind: Suppression.kind) }
 
     /// The keys to look up for `blockedRecipientReply`; nearly always none.
     package mutating func keysToCheck(atRCPT address: Address) -> [String] {
-        shared.suppressions.index.mayHaveEntries && checksAtSubmission
-            ? shared.suppressions.index.storedKeys(of: address) : []
+        suppressions.index.mayHaveEntries && configuration.checksAtSubmission
+            ? suppressions.index.storedKeys(of: address) : []
     }
 
     package mutating func keysToCheck(atAcceptanceOf submission: Submission) -> [String] {
-        guard shared.suppressions.index.mayHaveEntries, configuration.suppressions.check == .auto,
-            submission.suppressedRecipients == nil
-        else { return [] }
-        return submission.envelope.recipients.flatMap { Suppression.keys($0.description) }
-            .filter { shared.suppressions.index.mayContain($0) }
+        suppressions.keysToCheck(atAcceptanceOf: submission, configuration)
     }
 
-    /// Whether to check suppressions before each try. That includes resends, which may come hours after the check at submission,
-    /// and Baton's own reports, which have had no such check.
-    mutating func checksSuppressionsAtTry(_ key: MessageKey) -> Bool {
-        configuration.suppressions.check == .routing
-            || (queue[key].wasResent || queue[key].isOwnReport) && configuration.suppressions.check != .off
-    }
-
-    /// Starts the suppression lookup that a try needs, and returns true if there is one. The try restarts when the result arrives.
-    mutating func awaitsLookup(_ key: MessageKey, forcing forced: [Int]) -> Bool {
-        let checksList = checksSuppressionsAtTry(key)
-        guard checksList || queue[key].list != nil, shared.suppressions.index.mayHaveEntries else {
-            return false
-        }
-        let keys = shared.suppressions.index.keys(forTryOf: queue[key], checksList: checksList)
-        guard !keys.isEmpty else { return false }
-        let ticket = turn.makeTicket()
-        shared.suppressions.index.suspendTry(of: key, forced: forced, until: ticket)
-        turn.emit(.suppressions(.find(ticket, keys: keys)))
-        return true
-    }
 }

@@ -8,26 +8,7 @@ extension Node {
     package mutating func suppression(
         of address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now
     ) -> Suppression? {
-        guard maySuppress(stored) else { return nil }
-        let entry = stored.entry(named: address.description, orIn: shared.records, at: now)
-        if entry?.isAutomatic == false { return entry }
-        return stored.entry(named: "@" + address.domainKey, orIn: shared.records, at: now) ?? entry
-    }
-
-    /// The entry that stops a try. Someone who wants no mail still learns of their own bounces, if their address exists.
-    mutating func suppression(of address: Address, for key: MessageKey, _ stored: StoredSuppressions, at now: Now)
-        -> Suppression?
-    {
-        guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
-            return suppression(of: address, stored: stored, at: now)
-        }
-        return stored.entry(named: address.description, orIn: shared.records, at: now).flatMap {
-            $0.cause == .bounce ? $0 : nil
-        }
-    }
-
-    mutating func maySuppress(_ stored: StoredSuppressions) -> Bool {
-        !stored.isEmpty || shared.records.has(kind: Suppression.kind)
+        suppressions.suppression(of: address, stored: stored, at: now, records)
     }
 
     /// Suppresses an address after a permanent rejection of the class `bad-recipient`.
@@ -38,7 +19,7 @@ extension Node {
         expiry: Duration? = nil
     ) {
         guard configuration.suppressions.hardBounces, reply.code >= 500 else { return }
-        guard isConfirmed || shared.suppressions.recordBounce(of: address, reply) else { return }
+        guard isConfirmed || suppressions.recordBounce(of: address, reply) else { return }
         suppress(address, cause: .bounce, reason: reply.description, upstream: upstream, user: user, expiry: expiry)
     }
 
@@ -59,10 +40,10 @@ extension Node {
             address: address.description, cause: cause, reason: reason, by: Node.ownName, upstream: upstream,
             at: now.wall, until: until)
         entry.user = user
-        if shared.suppressions.index.isInUse {
+        if suppressions.index.isInUse {
             // Update the filter now, so that the next message to this address does a lookup, which runs after the
             // write.
-            shared.suppressions.index.insert(KeyFilter.Hash(Suppression.key(entry.address)))
+            suppressions.index.insert(KeyFilter.Hash(Suppression.key(entry.address)))
         }
         apply(.add(entry))
     }
@@ -71,33 +52,24 @@ extension Node {
     mutating func withdrawSuppressions(of addresses: [Address]) {
         guard !addresses.isEmpty else { return }
         let keys = addresses.map { Suppression.key($0.description) }.sorted()
-        shared.suppressions.forgetBounces(ofKeys: keys)
+        suppressions.forgetBounces(ofKeys: keys)
         apply(.withdraw(keys))
     }
 
     private mutating func apply(_ change: SuppressionChange) {
-        guard !shared.suppressions.index.isInUse else { return turn.emit(.suppressions(.change(change))) }
-        guard
-            let (writes, note) = change.effect(on: {
-                StoredSuppressions().entry(key: $0, orIn: shared.records, at: now)
-            })
-        else {
-            return
-        }
-        // If there is no room, status reports `records-full`.
-        guard (try? shared.records.set(writes, at: now.wall)) != nil else { return }
-        turn.log(note)
-        recordsChanged()
+        guard !suppressions.index.isInUse else { return turn.emit(.suppressions(.change(change))) }
+        let effect = change.effect { StoredSuppressions().entry(key: $0, orIn: records, at: now) }
+        if let (writes, event) = effect { writeOwn(writes, logging: event) }
     }
 
     /// The records in force whose keys have this prefix. They are unsorted, so that a long list can be sorted off the
     /// event loop.
     package func records(prefix: String, at now: Now) -> [ClusterRecord] {
-        shared.records.unsorted(prefix: prefix, at: now.wall)
+        records.unsorted(prefix: prefix, at: now.wall)
     }
 
     /// A counter that increases whenever a record of this kind changes.
-    package func recordChanges(ofKind kind: String) -> UInt64 { shared.records.changes(ofKind: kind) }
+    package func recordChanges(ofKind kind: String) -> UInt64 { records.changes(ofKind: kind) }
 
     /// The reply to RCPT; nil if the recipient may be accepted.
     package mutating func blockedRecipientReply(
@@ -112,27 +84,17 @@ extension Node {
     }
 
     package mutating func suspensionReply(to address: Address, at now: Now) -> Reply? {
-        shared.rules.suspensionReply(to: address, at: now.wall)
+        rules.suspensionReply(to: address, at: now.wall)
     }
 
     /// The entry that suppresses this address at submission; nil if there is none, or `suppressions.check` skips that check.
     package mutating func suppression(
         atSubmissionTo address: Address, stored: StoredSuppressions, at now: Now
     ) -> Suppression? {
-        checksAtSubmission ? suppression(of: address, stored: stored, at: now) : nil
-    }
-
-    var checksAtSubmission: Bool {
-        configuration.suppressions.check == .auto || configuration.suppressions.check == .rcpt
+        configuration.checksAtSubmission ? suppressions.suppression(of: address, stored: stored, at: now, records) : nil
     }
 
     // MARK: Bouncing at acceptance
-
-    /// Whether new messages have to be checked for suppressed recipients.
-    mutating func mayBounceSuppressed() -> Bool {
-        checksAtSubmission
-            && (shared.suppressions.index.mayHaveEntries || shared.records.has(kind: Suppression.kind))
-    }
 
     /// Bounces the suppressed recipients of a message whose accept frame was just appended. Rejecting them would make SMTP
     /// clients such as curl and Symfony Mailer abandon the other recipients, and would fail a whole HTTP request.
@@ -142,14 +104,16 @@ extension Node {
     /// - Parameter content: The message content after the submission's `prefix`; for a streamed message, only the header.
     mutating func bounceSuppressed(of key: MessageKey, _ submission: Submission, content: [UInt8]) {
         let (prefix, stored) = (submission.prefix, submission.suppressions)
-        guard submission.suppressedRecipients != nil || configuration.suppressions.check == .auto && maySuppress(stored)
+        guard
+            submission.suppressedRecipients != nil
+                || configuration.suppressions.check == .auto && suppressions.maySuppress(stored, records)
         else { return }
         var settlement = Settlement(message: key, verdicts: [])
         for position in queue[key].recipients.indices {
             let address = queue[key].recipients[position].address
             var reply = submission.suppressedRecipients?[address]
             if submission.suppressedRecipients == nil,
-                let entry = stored.entry(named: address.description, orIn: shared.records, at: now), entry.isAutomatic
+                let entry = stored.entry(named: address.description, orIn: records, at: now), entry.isAutomatic
             {
                 reply = entry.refusal
             }

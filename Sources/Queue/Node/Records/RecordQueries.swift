@@ -1,5 +1,7 @@
 internal import Cluster
 internal import Primitives
+internal import Routing
+internal import SMTP
 
 extension ClusterRecords {
     /// Nil if the record is missing, removed or expired.
@@ -25,5 +27,23 @@ extension ClusterRecords {
                     ? "find what creates so many, and reuse the names of removed rules and credentials: baton audit"
                     : "once all nodes are upgraded, lift the limit: \(VersionGate.finalizeCommand)")
         }
+    }
+
+    /// The parts between `prefix` and `suffix` of the matching keys, such as the NAME in `upstream/NAME/off`.
+    func names(prefix: String, suffix: String = "", at now: Now) -> [String] {
+        records(prefix: prefix, at: now.wall).compactMap { record in
+            record.key.removing(prefix: prefix)?.removing(suffix: suffix)
+        }
+    }
+
+    func ban(of address: String, at now: Now) -> Ban? {
+        guard has(kind: Ban.kind), value(Ban.prefix + address, at: now.wall) != nil else {
+            return nil
+        }
+        return record(Ban.prefix + address).flatMap { Ban($0) }
+    }
+
+    func outage(at provider: String, _ now: Now) -> ClusterRecord? {
+        visibleRecord(ProviderOutages.recordKey(provider), at: now.wall)
     }
 }

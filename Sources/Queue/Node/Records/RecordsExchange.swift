@@ -39,4 +39,46 @@ struct RecordsExchange: Sendable {
             return true
         }
     }
+
+    func sendDigests(_ cluster: ClusterNode, _ records: ClusterRecords, _ turn: inout Turn) {
+        for peer in cluster.acquainted.sorted() {
+            turn.send(.recordsDigest(records.digest(for: peer)), to: peer)
+        }
+    }
+
+    mutating func digestReceived(
+        _ digest: RecordsDigest, from peer: ReplicaID, _ cluster: ClusterNode, _ records: inout ClusterRecords,
+        _ peers: SeenPeers, _ turn: inout Turn
+    ) {
+        records.acknowledged(by: peer, digest)
+        if let delta = records.delta(for: digest) { turn.send(.recordsDelta(delta), to: peer) }
+        confirmWrites(cluster, records, peers, &turn)
+    }
+
+    func store(_ records: inout ClusterRecords, _ turn: inout Turn) {
+        guard let writing = records.fileToStore() else { return }
+        turn.emit(.cluster(.disk(.storeRecords(writing.bytes, at: writing.offset, version: writing.mark.number))))
+    }
+
+    mutating func recordsStored(
+        _ version: UInt64, _ cluster: ClusterNode, _ records: inout ClusterRecords, _ peers: SeenPeers,
+        _ turn: inout Turn
+    ) {
+        records.stored(through: DiskMark(version))
+        store(&records, &turn)
+        for peer in cluster.acquainted.sorted() {
+            turn.send(.recordsDigest(records.digest(for: peer)), to: peer)
+            if let delta = records.delta(forPeer: peer) {
+                turn.send(.recordsDelta(delta), to: peer)
+            }
+        }
+        confirmWrites(cluster, records, peers, &turn)
+    }
+
+    private mutating func confirmWrites(
+        _ cluster: ClusterNode, _ records: ClusterRecords, _ peers: SeenPeers, _ turn: inout Turn
+    ) {
+        guard hasWaitingWrites else { return }
+        confirmWrites(records, known: cluster.acquainted, alive: peers.alive, &turn)
+    }
 }

@@ -1,3 +1,5 @@
+internal import Cluster
+internal import Journal
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -33,5 +35,50 @@ extension MailRules {
         let rule = suspension(
             user: message.userName, sender: message.reversePath, at: now.wall)
         return holds(rule) ? rule : nil
+    }
+
+    /// Reads the records again if they have changed or a rule has ended, and then returns the former rules.
+    mutating func reload(me: ReplicaID, _ records: inout ClusterRecords, _ turn: inout Turn) -> MailRules? {
+        let changes = records.changes(ofKind: "rule")
+        guard changes != self.changes || nextEnd.map({ $0 <= turn.now.wall }) ?? false else { return nil }
+        let before = self
+        self = MailRules(
+            records.records(prefix: MailRule.prefix, at: turn.now.wall).compactMap { MailRule($0) }, changes: changes)
+        for key in changedKeys(since: before) {
+            // Every node sees the change, but only the one that wrote it logs it.
+            guard records.record(key)?.version.node == me else { continue }
+            if let rule = all[key] {
+                turn.log(.ruled(rule))
+            } else if let rule = before.all[key] {
+                turn.log(.ruleEnded(rule))
+            }
+        }
+        return before
+    }
+
+    func holdReason(
+        for recipient: Recipient, of key: MessageKey, _ queue: borrowing MessageQueue, _ router: Router,
+        _ configuration: NodeConfiguration, _ now: Now
+    ) -> String? {
+        // Check at every try, because imported mail, bounces and mail queued before the setting changed bypassed the check at RCPT.
+        guard configuration.recipients.permits(recipient.address) else {
+            return "the recipient is not in recipients.allow"
+        }
+        guard !isEmpty else { return nil }
+        return hold(on: recipient, of: queue[key], router.providers, now).map { rule in
+            "mail \(rule.subject.words) is suspended by \(rule.by)\(rule.reason.isEmpty ? "" : ": \(rule.reason)")"
+        }
+    }
+
+    /// The rule that holds this recipient because of its sender, unless the operator has released it since.
+    func senderHold(on recipient: Recipient, of key: MessageKey, _ queue: borrowing MessageQueue) -> MailRule? {
+        senders.rule(for: recipient, of: queue[key])
+    }
+
+    /// Checks the sender again at acceptance, because a rule may have been added since MAIL.
+    func suspensionReply(for submission: Submission, _ now: Now) -> Reply? {
+        guard !isEmpty else { return nil }
+        return suspensionReply(
+            user: submission.user, sender: submission.envelope.reversePath, at: now.wall)
     }
 }

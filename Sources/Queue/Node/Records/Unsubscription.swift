@@ -47,25 +47,8 @@ extension Node {
     package mutating func unsubscriptionKeys(
         of addresses: [String], list: String, user: String, includingErased: Bool = true
     ) -> [String] {
-        shared.suppressions.index.unsubscriptionKeys(
+        suppressions.index.unsubscriptionKeys(
             of: addresses, list: list, user: user, includingErased: includingErased)
     }
 
-    mutating func isUnsubscribed(_ position: Int, _ key: MessageKey, _ stored: StoredSuppressions) -> Bool {
-        !stored.isEmpty
-            && shared.suppressions.index.unsubscriptionKeys(of: position, queue[key]).contains {
-                stored.records[$0]?.isVisible(at: now.wall) == true
-            }
-    }
-
-    /// Whether a recipient may have unsubscribed while the job waited for a connection.
-    mutating func mayHaveUnsubscribed(_ job: JobKey) -> Bool {
-        let message = queue.jobs[job].message
-        guard queue[message].list != nil, shared.suppressions.index.unsubscribedAt >= queue.jobs[job].queued else {
-            return false
-        }
-        return queue.jobs[job].recipients.contains {
-            !shared.suppressions.index.unsubscriptionKeys(of: Int($0), queue[message], includingErased: false).isEmpty
-        }
-    }
 }

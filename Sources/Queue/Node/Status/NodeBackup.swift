@@ -4,14 +4,10 @@ package import Primitives
 /// What `baton backup` reads beyond the status of messages and records.
 extension Node {
     /// All records of a kind, including removal markers and expired ones, in no particular order.
-    package func allRecords(ofKind kind: String) -> [ClusterRecord] { shared.records.all(ofKind: kind) }
+    package func allRecords(ofKind kind: String) -> [ClusterRecord] { records.all(ofKind: kind) }
 
     /// A message's options, with a relative send time made absolute so that it keeps its meaning when the backup is restored.
     package func envelopeOptions(of id: MessageID) -> EnvelopeOptions? {
-        queue.key(of: id).map { key in
-            var options = queue[key].envelopeOptions
-            options.hold = queue[key].isScheduled ? .until(queue[key].start) : nil
-            return options
-        }
+        queue.envelopeOptions(of: id)
     }
 }

@@ -61,18 +61,12 @@ extension Node {
     /// - Parameter mxHost: The first MX host of the recipient's domain, if the caller knows it.
     package mutating func explain(_ subject: RouteSubject, mxHost: String? = nil, at now: Now) -> RouteExplanation {
         let recipient = Recipient(subject.recipient, until: now.instant)
-        let redirection = redirection(of: recipient, now)
+        let redirection = router.redirection(of: recipient, now, rules)
         let route = redirection ?? router.route(for: subject)
         return RouteExplanation(
-            subject, mxHost: mxHost, route: route, matched: redirection == nil ? matched(route) : .redirected, router,
+            subject, mxHost: mxHost, route: route,
+            matched: redirection == nil ? configuration.matched(route, router) : .redirected, router,
             idle: outbound.lanes.idleMask, random: random, at: now)
-    }
-
-    private func matched(_ route: Int) -> RouteExplanation.Matched {
-        guard let position = router.position(ofRoute: route) else { return .none }
-        let first = configuration.bounces.upstreams.isEmpty ? 0 : 1
-        if position < first { return .bounces }
-        return position - first < configuration.routes.count ? .configured(position - first) : .none
     }
 
     /// Nil if the upstream or the requested provider is unknown.
@@ -98,7 +92,7 @@ extension Node {
             resetConfirmations(of: index)
             checks.reset(index)
             router.monitor.probeNow(index, at: now.instant)
-            probe(index)
+            outbound.probe(index, queue, &router, state, &random, &turn)
         }
     }
 }

@@ -4,7 +4,7 @@ internal import Routing
 /// Collects this node's problems for `status`.
 extension Node {
     func problems(_ counts: QueueStatus, at now: Now) -> [Problem] {
-        let diskProblem = storage.watch.problem(isWithdrawn: state == .stalled)
+        let diskProblem = diskWatch.problem(isWithdrawn: state == .stalled)
         var problems: [Problem] = []
         for lane in outbound.lanes.indices {
             let report = report(onUpstream: lane, at: now)
@@ -24,10 +24,11 @@ extension Node {
                 ))
         }
         problems +=
-            reputationProblems(at: now) + shared.outages.problems(shared.records, at: now) + senderProblems(at: now)
+            reputationProblems(at: now) + outages.problems(records, at: now)
+            + senders.problems(at: now, versions, rules, configuration)
         if let problem = waits.destinations.problem(at: now) { problems.append(problem) }
         problems += [diskProblem, droppedReports.problem(at: now.instant)].compactMap { $0 }
-        if let problem = storage.disk.problem { problems.append(problem) }
+        if let problem = diskSpace.problem { problems.append(problem) }
         if queuedCount >= configuration.maximumQueuedMessages {
             problems.append(
                 Problem(
@@ -36,8 +37,8 @@ extension Node {
                     effect: "no mail is accepted (452)", baton: "accepts mail again as messages leave the queue",
                     you: "find out why they are queued: baton queue summary --by upstream"))
         }
-        problems += storage.damage.problems(at: now.instant)
-        problems += quarantine.problems + shared.records.problems
+        problems += damage.problems(at: now.instant)
+        problems += quarantine.problems + records.problems
         for id in cluster.journals.keys where cluster.journals[id]?.copy.hasUnknownKinds == true {
             problems.append(
                 Problem(

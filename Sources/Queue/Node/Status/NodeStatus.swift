@@ -181,7 +181,7 @@ extension Node {
             recent: RecentTotals(statistics.recent, at: now.instant),
             acceptedPerSecond: statistics.recent.perSecond(.accepted, at: now.instant),
             sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),
-            upstreams: presentLanes.map {
+            upstreams: outbound.shownLanes(router).map {
                 report(onUpstream: $0, at: now).status(
                     sentByAll: sent, node: replica.node, hostname: configuration.hostname)
             },
@@ -192,23 +192,19 @@ extension Node {
             },
             destinations: waits.destinations.worst(NodeStatus.destinationsShown, at: now),
             destinationsDeferred: waits.destinations.limitedCount, parked: waits.destinations.parkedCount,
-            journals: journalStatuses(at: now), peers: peerStatuses(at: now), takeovers: statistics.takeovers,
-            drainedNodes: recordedNames(prefix: "drain/", at: now),
+            journals: journals.statuses(at: now, cluster, pastCommits),
+            peers: cluster.peerStatuses(at: now, records, peers), takeovers: statistics.takeovers,
+            drainedNodes: records.names(prefix: "drain/", at: now),
             leavingNodes: members.leaving.map(\.node).sorted(),
-            disabledUpstreams: recordedNames(prefix: RecordKey.upstream, suffix: "/off", at: now),
-            rules: rulesInForce(at: now), suppressions: shared.suppressions.count, versions: shared.versions,
+            disabledUpstreams: records.names(prefix: RecordKey.upstream, suffix: "/off", at: now),
+            rules: rulesInForce(at: now), suppressions: suppressions.count, versions: versions.gate,
             bans: banCount(at: now),
             replicas: replicasOfNext(now)?.count ?? 0,
-            diskFree: storage.disk.free, diskTotal: storage.disk.total,
+            diskFree: diskSpace.free, diskTotal: diskSpace.total,
             problems: problems(queue, at: now),
             counters: statistics.allCounters(namedBy: router),
-            flow: flow.report(with: count.overdue, limit: timeToLeave, at: now.instant),
+            flow: flow.report(with: count.overdue, limit: router.timeToLeave, at: now.instant),
             zone: configuration.zone, needsMajority: mayWrite(4) && !configuration.isStandalone)
-    }
-
-    /// The lanes of the configured upstreams, and of removed ones that still have open connections.
-    private var presentLanes: [Int] {
-        outbound.lanes.indices.filter { !router.monitor.health[$0].isRemoved || outbound.lanes[$0].pool.open > 0 }
     }
 
     func report(onUpstream lane: Int, at now: Now) -> UpstreamReport {

@@ -107,7 +107,7 @@ extension Node {
     /// takes one call.
     package func count(_ count: inout QueueCount, most: Int, at now: Now) -> Bool {
         let end = queue.count <= most ? queue.places : min(queue.places, count.next + most)
-        let listed = listedJournals(at: now)
+        let listed = journals.listed(at: now, cluster)
         var status = count.status
         var overdue = count.overdue
         var survey = OverdueSurvey(of: self, listed: listed, at: now)
@@ -115,7 +115,7 @@ extension Node {
         var oldest: (id: MessageID, key: MessageKey)?
         queue.forEach(in: count.next..<end) { key, message in
             if message.keptCount > 0, listed.contains(message.journal) {
-                let overdue = Dictionary(uniqueKeysWithValues: overdueUpstreams(of: message).map { ($0, 1) })
+                let overdue = Dictionary(uniqueKeysWithValues: router.overdueUpstreams(of: message).map { ($0, 1) })
                 status.addKept(1, bytes: message.size, overdue: overdue)
             }
             guard message.unfinished > 0, message.isCommitted, listed.contains(message.journal) else { return }

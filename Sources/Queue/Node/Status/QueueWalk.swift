@@ -176,7 +176,9 @@ extension Node {
     /// Does one turn's part of a search: scans `most` slots of the queue, and after the last slot builds the status of about
     /// `most` recipients. Returns true when the search is complete; do not call it again then.
     package func look(_ walk: inout QueueWalk, most: Int, at now: Now) -> Bool {
-        if walk.isScanning { walk.scan(queue, listed: listedJournals(at: now), router.providers, most: most, at: now) }
+        if walk.isScanning {
+            walk.scan(queue, listed: journals.listed(at: now, cluster), router.providers, most: most, at: now)
+        }
         return !walk.isScanning
             && walk.describeMatches(in: queue, waits.destinations, router.providers, most: most, at: now)
     }

@@ -1,5 +1,9 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
 internal import Primitives
 internal import Routing
+internal import SMTP
 
 /// The node's counters and recent activity, for `status` and metrics.
 struct Statistics: Sendable {
@@ -35,5 +39,97 @@ struct Statistics: Sendable {
             all.results[key, default: 0] += count
         }
         return all
+    }
+
+    mutating func record(
+        _ result: Journal.RecipientResult, of key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts,
+        _ labels: (lane: Int?, provider: ProviderID, replyClass: ReplyClass?), _ queue: borrowing MessageQueue,
+        _ journals: JournalTable, _ outbound: inout Outbound, _ turn: inout Turn
+    ) {
+        let (lane, provider, replyClass) = labels
+        let status: Note.Result.Status
+        let kind: RecentCounts.Kind
+        switch result.status {
+        case .delivered: (status, kind) = (.sent, .sent)
+        case .failed: (status, kind) = (result.isSuppressed ? .suppressed : .bounced, .bounced)
+        case .expired: (status, kind) = (.expired, .bounced)
+        case .unanswered: (status, kind) = (.uncertain, .uncertain)
+        case .deferred where result.isHeld: (status, kind) = (.held, .deferred)
+        case .deferred: (status, kind) = (.deferred, .deferred)
+        case .notSent:
+            // Without a rejection there is nothing to log: the try continues on another upstream or connection.
+            guard result.code >= 400 else { return }
+            (status, kind) = (.deferred, .deferred)
+        }
+        let delay = max(.zero, turn.now.wall - queue[key].start)
+        if result.status == .delivered { counters.timeToSend.record(delay) }
+        if result.status == .unanswered { counters.uncertain += 1 }
+        recent.add(kind, at: turn.now.instant)
+        if let lane {
+            // The upstream's statistics count a 5xx reply as a bounce, even if the mail fails over or is held.
+            outbound.lanes[lane].count(status, as: result.code >= 500 ? .bounced : kind, at: turn.now.instant)
+        }
+        let recipient = queue[key].recipients.read(Int(result.recipient)) { $0.address }
+        add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
+        turn.log(
+            .result(
+                Note.Result(
+                    id: record.message, to: recipient.bytes,
+                    upstream: record.upstream, remote: record.remote, status: status, code: result.code,
+                    enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, delay: delay,
+                    queued: facts.queued, transaction: facts.transaction,
+                    epoch: journals.epoch(of: queue[key].journal),
+                    next: result.due.map { max(.zero, $0 - turn.now.wall) },
+                    replyClass: replyClass?.rawValue ?? "", messageIDField: queue[key].messageIDField,
+                    recipient: result.recipient, journal: queue[key].journal, user: queue[key].userName,
+                    client: queue[key].clientAddress, categories: queue[key].categories)))
+    }
+
+    mutating func recordDone(_ key: MessageKey, _ queue: borrowing MessageQueue, _ turn: inout Turn) {
+        var sent = 0
+        var bounced = 0
+        for index in queue[key].recipients.indices {
+            switch queue[key].recipients.state(index) {
+            case .finished(.delivered): sent += 1
+            case .finished(.failed), .finished(.expired): bounced += 1
+            default: break
+            }
+        }
+        let id = queue[key].id
+        turn.log(.done(message: id, sent: sent, bounced: bounced, age: turn.now.wall - queue[key].accepted))
+        if bounced > 0, queue[key].reversePath == nil {
+            counters.bouncesDropped += 1
+            turn.log(.bounceDropped(id, reason: "the message has the null sender"))
+        }
+    }
+
+    mutating func recordUncertain(
+        _ recipients: [Int], of key: MessageKey, reason: String, _ queue: borrowing MessageQueue,
+        _ journals: JournalTable, _ turn: inout Turn
+    ) {
+        for position in recipients {
+            let recipient = queue[key].recipients[position]
+            counters.uncertain += 1
+            recent.add(.uncertain, at: turn.now.instant)
+            turn.log(
+                .result(
+                    Note.Result(
+                        id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
+                        status: .uncertain, code: 0, enhanced: "",
+                        reply: Array(reason.utf8),
+                        attempt: recipient.openAttempt, delay: turn.now.wall - queue[key].accepted, queued: .zero,
+                        transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)))
+        }
+    }
+
+    func commandResult(
+        _ key: MessageKey, _ recipient: Int, _ verb: Command.Verb, _ text: [UInt8], _ queue: borrowing MessageQueue,
+        _ journals: JournalTable, _ now: Now
+    ) -> Note.Result {
+        Note.Result(
+            id: queue[key].id, to: queue[key].recipients[recipient].address.bytes, upstream: "", remote: "",
+            status: verb == .hold ? .held : .cancelled, code: 0, enhanced: "",
+            reply: text, attempt: 0, delay: now.wall - queue[key].accepted,
+            queued: .zero, transaction: .zero, epoch: journals[queue[key].journal]?.epoch ?? 0, next: nil)
     }
 }

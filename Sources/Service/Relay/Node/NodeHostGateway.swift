@@ -44,7 +44,7 @@ extension NodeHost: NodeGateway {
     }
 
     package func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result {
-        borrow { body(&$0.inbound.clients) }
+        borrow { body(&$0.clients) }
     }
 
     package func ban(of network: String) -> Ban? { borrow { $0.ban(of: network, at: Clock.now()) } }

@@ -2,16 +2,16 @@ internal import Primitives
 internal import Routing
 
 /// Delivery windows: routes that deliver only at certain hours.
-extension Node {
+extension Waits {
     /// Removes the recipients whose window is closed from `due`, and makes them wait until it opens.
-    mutating func waitForOpening(_ due: inout [Int], of key: MessageKey) {
-        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
+    func waitForOpening(
+        _ due: inout [Int], of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules,
+        _ now: Now
+    ) {
         var open: [Int] = []
         for position in due {
             let recipient = queue[key].recipients[position]
-            let route =
-                redirection(of: recipient, now)
-                ?? router.route(sender: sender, recipient: recipient.address, marks: marks)
+            let route = router.route(of: recipient, key, queue, rules, now)
             if let opening = router.opening(route: route, after: now.wall) {
                 queue[key].recipients[position].state = .waiting(until: now.instant + (opening - now.wall))
                 queue[key].recipients[position].becomeDue(at: opening)
@@ -25,13 +25,13 @@ extension Node {
 
     /// Ends a dequeued job if its delivery window has closed since its try began, and returns true. A try that began while the
     /// window was closed was forced by an operator, and proceeds.
-    mutating func takeBackLate(_ key: JobKey) -> Bool {
+    mutating func takeBackLate(_ key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ now: Now) -> Bool {
         let (route, begun) = (queue.jobs[key].route, queue.jobs[key].begun)
         guard !queue.jobs[key].hasBegun, router.opening(route: route, after: now.wall) != nil,
             router.opening(route: route, after: begun) == nil
         else { return false }
         let message = queue.jobs[key].message
-        returnRecipients(of: key, to: message)
+        returnRecipients(of: key, to: message, &queue, now)
         queue.scheduleAfterJob(message, at: now.instant)
         return true
     }

@@ -1,50 +1,53 @@
+internal import Cluster
 internal import Primitives
 internal import Routing
 internal import SMTP
 
 /// Gives the recipients that an MX host has not accepted another session within the same try: one from another source address,
 /// and one at the next host, as with Postfix's `smtp_mx_session_limit = 2`.
-extension Node {
+extension Outbound {
+
     /// Records what a direct transaction shows about its site and source address, and plans the next session.
     ///
     /// - Parameter mayDetour: False if some recipients already continue at the same host.
     mutating func reviewDirect(
         _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, _ results: [SMTP.RecipientResult],
-        mayDetour: Bool
+        mayDetour: Bool, _ queue: inout MessageQueue, _ router: inout Router, _ configuration: NodeConfiguration,
+        _ now: Now
     ) -> [UInt32: DirectAction] {
         let (key, lane) = (handed.job, source.lane)
         guard let mail = queue.jobs[key].direct else { return [:] }
         let message = queue.jobs[key].message
-        let address = outbound.lanes[lane].sourceAddress(at: source.localAddress) ?? ""
-        let site = outbound.lanes[lane].sites.touch(.hosts(mail.hosts.site))
+        let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
+        let site = lanes[lane].sites.touch(.hosts(mail.hosts.site))
         let replies = DirectReplies(results, for: handed.recipients, of: mail, source) {
-            classify($0, at: $1, handed.provider, message, $2)
+            router.classify($0, at: $1, handed.provider, message, $2, queue, configuration)
         }
-        let receiver = receiver(of: key, mail)
+        let receiver = router.receiver(of: key, mail, queue)
         for result in replies.sourceResults {
             router.monitor.record(.source(address, receiver, result), of: lane, at: now.instant)
         }
         let sender = queue[message].senderKey
         if replies.hasDelivered {
-            outbound.lanes[lane].sites.network.heard(at: now.instant)
-            outbound.lanes[lane].sites[health: site].accepted(from: address, sender: sender, began: handed.began)
+            lanes[lane].sites.network.heard(at: now.instant)
+            lanes[lane].sites[health: site].accepted(from: address, sender: sender, began: handed.began)
         } else if mayDetour, let reply = replies.throttling {
             // Without `mayDetour`, a lower connection limit has already dealt with the rejections.
             let pause = SiteHealth.BackOff(
                 cause: .throttling, reply: reply.asDeferral, remote: source.remote,
                 sender: reply.containsIPAddress ? nil : sender, since: handed.began, last: now.instant)
-            outbound.lanes[lane].sites[health: site].backOff(address, pause)
+            lanes[lane].sites[health: site].backOff(address, pause)
         }
         guard replies.hasRejections else { return [:] }
 
         for recipient in replies.greylisted {
             queue[message].recipients[Int(recipient)].greylisting = Greylisting(lane: lane, source: source.localAddress)
         }
-        let all = outbound.lanes[lane].upstream.sourceAddresses
+        let all = lanes[lane].upstream.sourceAddresses
         let hasOtherSource = !router.monitor.sources[lane].unblocked(all, at: receiver, now.instant).isEmpty
-        let hasNextHost = outbound.lanes[lane].sites[health: site].hasNextHost(at: now.instant)
+        let hasNextHost = lanes[lane].sites[health: site].hasNextHost(at: now.instant)
         var actions = replies.actions(
-            hasOtherSource: hasOtherSource, hasOtherUpstream: hasOtherUpstream(for: key, than: lane))
+            hasOtherSource: hasOtherSource, hasOtherUpstream: router.hasOtherUpstream(for: key, than: lane, queue, now))
         if mayDetour,
             let next = replies.detour(from: address, hasOtherSource: hasOtherSource, hasNextHost: hasNextHost, &actions)
         {
@@ -55,13 +58,16 @@ extension Node {
 
     /// Retires a connection that later mail should not use: its host has deferred MAIL, or is a backup that took nothing. Returns
     /// true if the host only limits the messages in one session, so that the job should get a new one.
-    mutating func reviewSession(_ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult]) -> Bool {
+    mutating func reviewSession(
+        _ id: ConnectionID, _ key: JobKey, _ results: [SMTP.RecipientResult], _ queue: inout MessageQueue,
+        _ router: inout Router, _ turn: inout Turn
+    ) -> Bool {
         guard !results.contains(where: \.isDelivered), let first = results.first, let reply = first.reply else {
             return false
         }
         let isUsedUp = reply.isTransient && reply.limitsSession
-        let isBackup = outbound.connection(id)?.direct.map { !$0.hosts.prefers($0.host) } == true
-        if isUsedUp || isBackup || reply.isTransient && first.stage == .mail { retire(id) }
+        let isBackup = connection(id)?.direct.map { !$0.hosts.prefers($0.host) } == true
+        if isUsedUp || isBackup || reply.isTransient && first.stage == .mail { retire(id, &queue, &router, &turn) }
         guard isUsedUp, results.allSatisfy({ $0.reply == reply }), !queue.jobs[key].hadStaleConnection else {
             return false
         }

@@ -1,3 +1,4 @@
+internal import Cluster
 internal import Primitives
 internal import Routing
 internal import SMTP
@@ -6,28 +7,32 @@ internal import SMTP
 ///
 /// Each rejection lowers the connection limit by one, and the message is retried at once on another connection; `UpstreamHealth`
 /// raises the limit slowly. If a node's only connection is rejected, other nodes or programs hold all slots, so retries back off.
-extension Node {
+extension Outbound {
+
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
         _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID,
-        _ source: LaneConnection.Source
+        _ source: LaneConnection.Source, _ queue: inout MessageQueue, _ router: inout Router,
+        _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ turn: inout Turn
     ) -> [UInt32] {
         let (job, lane) = (handed.job, source.lane)
         let rejected = zip(handed.recipients, results).filter { recipient, result in
             guard let reply = result.reply, !reply.isSuccess else { return false }
-            return classify(reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient).against
+            return router.classify(
+                reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient, queue, configuration
+            ).against
                 == .concurrency
         }
         guard !rejected.isEmpty else { return [] }
-        retire(id, lane)
-        let closing = outbound.connections.contains(id.key) ? 1 : 0
+        closeAfterPipelined(id, lane, &queue, &router, &turn)
+        let closing = connections.contains(id.key) ? 1 : 0
         let mayRetry: Bool
         if source.isDirect {
-            mayRetry = outbound.reduceSiteConnections(for: queue.jobs[job].direct, without: id, source, now)
+            mayRetry = reduceSiteConnections(for: queue.jobs[job].direct, without: id, source, turn.now)
         } else {
-            let others = outbound.lanes[lane].pool.open - closing
-            router.monitor.record(.concurrencyLimit(others: others), of: lane, at: now.instant)
-            mayRetry = others > 0 || pauseRetries(for: job, lane)
+            let others = lanes[lane].pool.open - closing
+            router.monitor.record(.concurrencyLimit(others: others), of: lane, at: turn.now.instant)
+            mayRetry = others > 0 || pauseRetries(for: job, lane, queue, &router, &random, turn.now)
         }
         guard mayRetry, queue.jobs[job].concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
         queue.jobs[job].concurrencyRetries += 1
@@ -38,16 +43,21 @@ extension Node {
     }
 
     /// Closes the connection, after the transaction that is already pipelined on it.
-    private mutating func retire(_ id: ConnectionID, _ lane: Int) {
-        outbound.update(id) { $0.messageLimit = 0 }
-        if outbound.lanes[lane].pool.idle.contains(id) { close(id) }
+    private mutating func closeAfterPipelined(
+        _ id: ConnectionID, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
+    ) {
+        update(id) { $0.messageLimit = 0 }
+        if lanes[lane].pool.idle.contains(id) { close(id, &queue, &router, &turn) }
     }
 
     /// Pauses the lane's retries. Returns false, without pausing, if another upstream is usable or earlier pauses have not helped.
-    private mutating func pauseRetries(for key: JobKey, _ lane: Int) -> Bool {
+    private mutating func pauseRetries(
+        for key: JobKey, _ lane: Int, _ queue: borrowing MessageQueue, _ router: inout Router,
+        _ random: inout SeededRandom, _ now: Now
+    ) -> Bool {
         let job = queue.jobs[key]
-        guard !hasOtherUpstream(for: key, than: lane),
-            outbound.lanes[lane].pauseRetries(random: &random, at: now.instant)
+        guard !router.hasOtherUpstream(for: key, than: lane, queue, now),
+            lanes[lane].pauseRetries(random: &random, at: now.instant)
         else { return false }
         // Queue this sender's new mail with the retries, so that it does not delay other senders.
         router.monitor.recordRefusal(of: queue[job.message].senderKey, at: .upstream(lane), now.instant)

@@ -1,0 +1,80 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// Recognises messages that clients submit again, at this node or another (`protocol.md`, 'Repeated messages').
+struct Deduplicator: Sendable {
+    var accepts = RecentAccepts()
+    var reports = AcceptReports()
+    var repeats: WaitingRepeats
+    var suspects = Suspects()
+    var keys: KeyLookups
+    let startedAt: Instant
+    private let layout = AddressOnly()
+
+    init(me: ReplicaID, at now: Instant) {
+        repeats = WaitingRepeats(at: now)
+        keys = KeyLookups(me: me)
+        startedAt = now
+    }
+
+    var nextDeadline: Instant? {
+        var next = repeats.nextDeadline
+        next.bringForward(to: keys.nextDeadline)
+        next.bringForward(to: reports.nextDeadline)
+        return next
+    }
+
+    /// Adds an accept frame to the recent accepts. A frame that is seen again, as in a rescan, is ignored.
+    ///
+    /// - Parameter isDoubted: Whether the client may have missed its 250.
+    /// - Returns: Whether the message is the twin of another.
+    mutating func recordAccept(
+        _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isDoubted: Bool = false,
+        _ journals: inout JournalTable, _ versions: ClusterVersion, _ turn: Turn
+    ) -> Bool {
+        guard let fingerprint = record.fingerprint, let accepter = journals.noteAccept(endingAt: end, in: id) else {
+            return false
+        }
+        let age = min(max(.zero, turn.now.wall - record.time), RecentAccepts.memory)
+        let entry = RecentAccepts.Entry(
+            fingerprint: fingerprint, id: record.id, journal: id, end: end, at: turn.now.instant + (.zero - age))
+        accepts.note(entry, by: accepter, isDoubted: isDoubted)
+        guard age < RecentAccepts.memory, versions.mayWrite(4), !turn.has(.twinUnlisted) else { return false }
+        return accepts.twins.add(entry, messageID: record.messageIDField)
+    }
+
+    /// Forgets the accepts that were truncated from this node's copy of a journal.
+    mutating func forgetAccepts(of id: JournalID, beyond end: UInt64, _ journals: inout JournalTable) {
+        guard let held = journals[id], held.notedUpTo > end else { return }
+        journals[id]?.notedUpTo = end
+        accepts.cut(id, to: end)
+    }
+
+    /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
+    private static let silentParts = 3
+
+    /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
+    /// redirected to other nodes.
+    mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
+        for peer in accepts.trusted where peer != cluster.settings.me {
+            let silence = cluster.gossip.silence(of: peer, at: turn.now.instant)
+            guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silentParts }) ?? true else { continue }
+            accepts.doubt(peer)
+            reportAcceptsOfSilent(peer, journals, cluster, &turn)
+        }
+        reports.tick(at: turn.now.instant)
+    }
+
+    /// Whether the original's accept is committed. True if its journal is gone, since only committed accepts outlive a journal.
+    func isCommitted(_ first: RecentAccepts.Entry, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
+        guard !first.isKnownCommitted, let held = journals[first.journal], !held.hasRetire else { return true }
+        return max(cluster.journals[first.journal]?.settled ?? 0, held.applied) >= first.end
+    }
+
+    mutating func fold(uncertain id: MessageID, _ queue: inout MessageQueue) {
+        if let key = queue.key(of: id) { queue[key].markAsPossibleDuplicate() }
+        suspects.remove(twin: id)
+    }
+}

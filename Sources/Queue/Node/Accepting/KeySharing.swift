@@ -1,0 +1,90 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+/// How every node recognises an idempotency key (`protocol.md`, 'Repeated messages').
+///
+/// In a small cluster every node is told every key. In a large one only the key's home nodes are told, and a node asks them
+/// before it accepts a message with an unknown key. That adds a round trip, but the traffic no longer grows with the cluster.
+extension Deduplicator {
+
+    /// Announces the key of a message whose accept has just been committed.
+    mutating func announce(
+        _ key: Fingerprint, of message: MessageKey, _ queue: borrowing MessageQueue, _ cluster: ClusterNode,
+        _ turn: inout Turn
+    ) {
+        let (taken, journal) = (
+            TakenMessage(fingerprint: key, id: queue[message].id, age: .zero), queue[message].journal
+        )
+        accepts.noteCommitted(taken.id, by: key)
+        guard keys.isEnabled else {
+            return send([taken], takenIn: journal, to: acceptReportPeers(cluster), cluster, &turn)
+        }
+        send([taken], takenIn: journal, to: keys.subscribers, cluster, &turn)
+        // Include homes that have a copy of the journal: they may not know yet that the accept is committed.
+        for home in keys.otherHomes(of: key) { turn.send(.taken(journal, [taken]), to: home) }
+    }
+
+    /// Returns true if the submission has to wait for its key's home nodes.
+    mutating func beginKeyLookup(_ ticket: Ticket, _ submission: Submission, _ turn: inout Turn) -> Bool {
+        guard keys.isEnabled, let key = submission.fingerprint, key.kind == .key,
+            accepts.first(key, at: turn.now.instant) == nil,
+            let homes = keys.begin(key, ticket, submission, at: turn.now.instant)
+        else { return false }
+        for home in homes { turn.send(.findKey(key), to: home) }
+        return true
+    }
+
+    func findKey(
+        _ key: Fingerprint, for peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        guard let entry = accepts.first(key, at: turn.now.instant), isCommitted(entry, journals, cluster) else {
+            return turn.send(.unknownKey(key), to: peer)
+        }
+        turn.send(.taken(entry.journal, [TakenMessage(entry, at: turn.now.instant)]), to: peer)
+    }
+
+    /// The gossip key by which a node announces that it has enabled lookups.
+    private static let keyLookupsKey = "key-lookups"
+
+    /// Follows changes of the members, and returns the home nodes that are gone.
+    mutating func updateKeyDirectory(
+        _ journals: JournalTable, _ cluster: inout ClusterNode, _ peers: SeenPeers, _ configuration: NodeConfiguration,
+        _ turn: inout Turn
+    ) -> [ReplicaID] {
+        if !keys.isEnabled {
+            guard cluster.otherNodes.count >= configuration.largestClusterWithoutKeyLookups else { return [] }
+            keys.enable()
+            cluster.describe(Self.keyLookupsKey, Array("1".utf8))
+        }
+        let reachable = acceptReportPeers(cluster)
+        let subscribers = reachable.filter { cluster.gossip.value(Self.keyLookupsKey, of: $0) == nil }
+        let members =
+            reachable.filter { peers.alive.contains($0) && cluster.gossip.value(Self.keyLookupsKey, of: $0) != nil }
+            + [configuration.replica]
+        guard let old = keys.update(members: members, subscribers: subscribers) else { return [] }
+        copyKeysToNewHomes(since: old, journals, cluster, &turn)
+        return old.members.filter { !members.contains($0) }
+    }
+
+    /// Sends keys to their new home nodes after a membership change. Both old and new homes send the keys they have.
+    private func copyKeysToNewHomes(
+        since old: KeyDirectory, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        var copies: [ReplicaID: [JournalID: [TakenMessage]]] = [:]
+        let keys = accepts.counted(RecentAccepts.memory, at: turn.now.instant) {
+            $0.fingerprint.kind == .key
+        }
+        for entry in keys {
+            for home in self.keys.newHomes(of: entry.fingerprint, since: old)
+            where isCommitted(entry, journals, cluster) {
+                copies[home, default: [:]][entry.journal, default: []].append(TakenMessage(entry, at: turn.now.instant))
+            }
+        }
+        for (home, journals) in copies.sorted(by: { $0.key < $1.key }) {
+            for (journal, messages) in journals.sorted(by: { $0.key < $1.key }) {
+                turn.send(.taken(journal, messages.suffix(Node.maximumReportedAccepts)), to: home)
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+/// Exchanges the last accepts of a lost node, so that resubmissions are recognised.
+///
+/// The lost node's clients resubmit within milliseconds, to whichever node the load balancer chooses. That node may
+/// lack the original: a commit needs only a majority, and in a large cluster most nodes have no copy of the journal. So
+/// each node that sees the disconnect sends the accepts it knows to all others, and mail that could be a repeat waits
+/// for these reports. The journal's next owner then tells the nodes without a copy which messages were accepted.
+extension Deduplicator {
+
+    /// Handles a peer's disconnect, after which its unanswered clients will resubmit to other nodes.
+    mutating func lostConnection(
+        to peer: ReplicaID, _ end: ProcessWatch.End, _ journals: JournalTable, _ cluster: ClusterNode,
+        _ turn: inout Turn
+    ) {
+        reports.recordLoss(of: peer, isSudden: end == .endOfFile || end == .reset, at: turn.now.instant)
+        reportAcceptsOfLost(peer, journals, cluster, &turn)
+    }
+
+    /// Reports a lost peer's last accepts to each node once.
+    private mutating func reportAcceptsOfLost(
+        _ peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        guard !cluster.isConnected(peer) else { return }
+        let others = reports.takeRecipients(ofReportOn: peer, among: acceptReportPeers(cluster))
+        send(others, of: lastAccepts(of: peer, journals, turn.now), by: peer, &turn)
+    }
+
+    /// Reports the last accepts of a silent peer, whose clients a load balancer may have sent elsewhere.
+    mutating func reportAcceptsOfSilent(
+        _ peer: ReplicaID, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        send(
+            acceptReportPeers(cluster).filter { $0 != peer }, of: lastAccepts(of: peer, journals, turn.now), by: peer,
+            &turn)
+    }
+
+    /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
+    /// journal's next owner may have their messages.
+    func reportLastAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
+        let last = accepts.counted(RecentAccepts.lastSeconds, at: turn.now.instant) { $0.journal == id }
+        guard !last.isEmpty else { return }
+        send(acceptReportPeers(cluster), of: last, by: cluster.settings.me, &turn)
+    }
+
+    /// After a takeover, confirms the journal's recent accepts to the other nodes.
+    func confirmAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
+        let last = accepts.counted(RecentAccepts.memory, at: turn.now.instant) { $0.journal == id }
+        let messages = last.suffix(Node.maximumReportedAccepts).map { TakenMessage($0, at: turn.now.instant) }
+        send(messages, takenIn: id, to: acceptReportPeers(cluster), cluster, &turn)
+    }
+
+    /// Sends confirmed accepts to the nodes without a copy of the journal. The others read them from their copies.
+    func send(
+        _ messages: [TakenMessage], takenIn id: JournalID, to others: [ReplicaID], _ cluster: ClusterNode,
+        _ turn: inout Turn
+    ) {
+        guard !messages.isEmpty, let replicas = cluster.journals[id]?.replicas else { return }
+        for other in others where !replicas.contains(other) {
+            turn.send(.taken(id, messages), to: other)
+        }
+    }
+
+    func send(_ others: [ReplicaID], of entries: [RecentAccepts.Entry], by accepter: ReplicaID, _ turn: inout Turn) {
+        let fingerprints = entries.suffix(Node.maximumReportedAccepts).map(\.fingerprint)
+        for other in others { turn.send(.maybeTaken(fingerprints, by: accepter), to: other) }
+    }
+
+    mutating func acceptsReported(
+        _ fingerprints: [Fingerprint], by accepter: ReplicaID, from peer: ReplicaID, _ journals: JournalTable,
+        _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        // Keep the fingerprints for two leases: by then another node has taken over the accepter's journals.
+        accepts.hear(of: fingerprints, at: turn.now.instant, until: turn.now.instant + cluster.settings.lease * 2)
+        reports.recordReport(on: accepter, from: peer, at: turn.now.instant)
+        reportAcceptsOfLost(accepter, journals, cluster, &turn)
+    }
+
+    private mutating func lastAccepts(of peer: ReplicaID, _ journals: JournalTable, _ now: Now) -> [RecentAccepts.Entry]
+    {
+        let accepter = accepts.number(of: peer)
+        return accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { entry in
+            journals[entry.journal]?.accepter == accepter
+        }
+    }
+
+    /// The connected peers that support this exchange.
+    func acceptReportPeers(_ cluster: ClusterNode) -> [ReplicaID] {
+        cluster.otherNodes.filter {
+            cluster.isConnected($0) && cluster.gossip.value(Node.lastAcceptsKey, of: $0) != nil
+        }
+    }
+
+    /// Whether another node may still have to report accepts of a lost node to this one.
+    mutating func awaitsAcceptReports(at now: Now, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
+        if !reports.unsettled.isEmpty, hasUnsettledJournals(journals, cluster, now) { return true }
+        return reports.hasLostPeers
+            && reports.awaitsReport(from: acceptReportPeers(cluster), at: now.instant)
+    }
+
+    /// Whether a journal in `unsettled` still awaits a takeover. After a full cluster outage, the last accepts of a node that
+    /// starts late are only on its own disk. A takeover either copies them here or discards them.
+    private mutating func hasUnsettledJournals(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool {
+        let isOverdue = now.instant - startedAt > cluster.settings.lease * 2
+        for id in reports.unsettled {
+            let awaitsTakeover = journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false
+            if isOverdue || !awaitsTakeover { reports.settle(id) }
+        }
+        return !reports.unsettled.isEmpty
+    }
+}

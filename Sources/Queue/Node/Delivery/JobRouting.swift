@@ -1,0 +1,166 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What the router knows about queued mail: its routes, the upstreams that remain for it, and the meaning of replies.
+extension Router {
+    /// Includes upstreams that a reload has removed.
+    func index(of upstream: String) -> Int? { upstreams.firstIndex { $0.name == upstream } }
+
+    func mask(of names: [String]) -> Mask { names.compactMap { index(of: $0) }.reduce(0) { $0 | Mask.only($1) } }
+
+    mutating func route(
+        of recipient: Recipient, _ key: MessageKey, _ queue: borrowing MessageQueue, _ rules: MailRules, _ now: Now
+    ) -> Int {
+        let (sender, marks) = (queue[key].reversePath, queue[key].marks)
+        return redirection(of: recipient, now, rules)
+            ?? route(sender: sender, recipient: recipient.address, marks: marks)
+    }
+
+    /// The route to the upstream that a command or rule has redirected this recipient to. Nil if there is none, or if
+    /// this node's configuration lacks that upstream.
+    mutating func redirection(of recipient: Recipient, _ now: Now, _ rules: MailRules) -> Int? {
+        if recipient.redirect.isEmpty, rules.isEmpty { return nil }
+        let name =
+            recipient.redirect.isEmpty
+            ? rules.redirection(to: recipient.address, at: now.wall) : recipient.redirect
+        guard let name, let upstream = upstream(named: name) else { return nil }
+        return route(by: upstream)
+    }
+
+    func usableUpstreams(for job: JobKey, _ queue: borrowing MessageQueue) -> Router.Mask {
+        let isNullSender = queue[queue.jobs[job].message].reversePath == nil
+        return mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~queue.jobs[job].lacking
+            & monitor.usable
+    }
+
+    func hasOtherUpstream(for key: JobKey, than lane: Int, _ queue: borrowing MessageQueue, _ now: Now) -> Bool {
+        let job = queue.jobs[key]
+        return hasUsable(
+            route: job.route, provider: job.provider, excluding: job.tried | job.lacking | .only(lane),
+            isNullSender: queue[job.message].reversePath == nil, at: now.instant)
+    }
+
+    /// Whether the recipient's route has an upstream that has not yet accepted this message for the recipient.
+    mutating func hasOtherUpstream(
+        for position: Int, of key: MessageKey, _ queue: borrowing MessageQueue, _ rules: MailRules, _ now: Now
+    ) -> Bool {
+        let recipient = queue[key].recipients[position]
+        let route = route(of: recipient, key, queue, rules, now)
+        return mask(route: route, isNullSender: false) & ~mask(
+            of: recipient.failedUpstreams + [recipient.upstream]) != 0
+    }
+
+    func remainingUpstreams(for job: JobKey, _ queue: borrowing MessageQueue, _ now: Now) -> FailoverPolicy.Remaining {
+        let isNullSender = queue[queue.jobs[job].message].reversePath == nil
+        let excluded = queue.jobs[job].tried | queue.jobs[job].lacking
+        if hasUsable(
+            route: queue.jobs[job].route, provider: queue.jobs[job].provider, excluding: excluded,
+            isNullSender: isNullSender, at: now.instant)
+        {
+            return .usable
+        }
+        let untried = mask(route: queue.jobs[job].route, isNullSender: isNullSender) & ~excluded
+        if untried == 0 { return .nothing }
+        return untried & ~monitor.off == 0 ? .disabled : .unavailable
+    }
+
+    /// The lifetime configured on the route of the entry's first recipient, if any.
+    func lifetimeOfRoute(_ key: MessageKey, _ entry: ParkedKey, _ queue: borrowing MessageQueue) -> Duration? {
+        for recipient in queue[key].recipients where recipient.state == .parked(entry) {
+            let route = route(
+                sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].marks)
+            return lifetime(route: route)
+        }
+        return nil
+    }
+
+    func hasUsableUpstream(_ key: MessageKey, _ entry: ParkedKey, _ queue: borrowing MessageQueue) -> Bool {
+        let sender = queue[key].reversePath
+        return queue[key].recipients.contains {
+            guard $0.state == .parked(entry) else { return false }
+            let route = route(sender: sender, recipient: $0.address, marks: queue[key].marks)
+            let upstreams = mask(route: route, isNullSender: sender == nil)
+            return self.upstreams.indices.contains {
+                upstreams & (1 << Router.Mask($0)) != 0 && monitor.health[$0].isUsable
+            }
+        }
+    }
+
+    func names(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue)
+        -> UpstreamMonitor.Names
+    {
+        (queue[key].reversePath?.description ?? "<>", placeName(of: key, recipient, provider, queue))
+    }
+
+    /// The provider's name, or the recipient's domain if it has no known provider.
+    func placeName(of key: MessageKey, _ recipient: UInt32, _ provider: ProviderID, _ queue: borrowing MessageQueue)
+        -> String
+    {
+        provider == .other
+            ? queue[key].recipients[Int(recipient)].address.domainKey : providers.name(provider)
+    }
+
+    /// Whose blocks apply to a job: its mailbox provider, or else its site, named by one host.
+    func receiver(of key: JobKey, _ mail: DirectTry, _ queue: borrowing MessageQueue) -> SourceWatch.Receiver {
+        let provider = queue.jobs[key].provider
+        return provider == .other
+            ? .site(String(mail.hosts.site.prefix { $0 != " " })) : .provider(providers.name(provider))
+    }
+
+    /// Classifies a reply with its provider's rules, ignoring any addresses and host names that it merely quotes.
+    func classify(
+        _ reply: Reply, at stage: Stage?, _ provider: ProviderID, _ message: MessageKey, _ recipient: UInt32,
+        _ queue: borrowing MessageQueue, _ configuration: NodeConfiguration
+    ) -> Classification {
+        let addresses = [queue[message].reversePath, queue[message].recipients[Int(recipient)].address]
+        return classifier.classify(
+            reply, at: stage, provider: provider == .other ? nil : providers.name(provider),
+            quoting: QuotedCommands(
+                addresses: addresses.compactMap { $0 },
+                names: [configuration.hostname] + configuration.upstreams.flatMap(\.heloNames)))
+    }
+
+    func failoverContext(
+        of recipient: UInt32, _ job: JobKey, _ source: LaneConnection.Source, _ queue: borrowing MessageQueue,
+        _ cluster: ClusterNode, _ configuration: NodeConfiguration, _ now: Now
+    ) -> FailoverPolicy.Context {
+        let key = queue.jobs[job].message
+        var context = FailoverPolicy.Context()
+        context.isDirect = source.isDirect
+        context.hasOtherUpstream = source.isDirect && hasOtherUpstream(for: job, than: source.lane, queue, now)
+        context.hasKnownProvider = queue.jobs[job].provider != .other
+        context.isAuthoritative = monitor.authoritative.has(upstream: source.lane)
+        context.deliversOtherMail = monitor.deliversOtherMail(
+            source.lane, to: queue.jobs[job].provider, at: now.instant)
+        context.softBounce = configuration.softBounce
+        context.hasPeers = cluster.journals[queue[key].journal]?.replicas.count ?? 1 > 1
+        if let first = queue[key].recipients[Int(recipient)].accessRefused {
+            context.graceUsed = now.instant - first
+            context.hasDeliveredInGrace = monitor.results[source.lane].hasDelivered(since: first)
+        }
+        return context
+    }
+
+    /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
+    mutating func recordRefusal(
+        _ handed: LaneConnection.Handed, by lane: Int, _ queue: borrowing MessageQueue, _ now: Now
+    ) {
+        let key = queue.jobs[handed.job].message
+        let sender = queue[key].senderKey
+        monitor.recordRefusal(of: sender, at: .upstream(lane), now.instant)
+        for recipient in handed.recipients {
+            monitor.recordRefusal(of: sender, at: queue.refusalPlace(of: key, recipient, handed.provider), now.instant)
+        }
+    }
+
+    /// Failover aims at `routing.targetDelay`, and may use all of it.
+    var timeToLeave: Duration { settings.targetDelay + settings.targetDelay }
+
+    func isThrottled(_ sender: UInt64, at lane: Int, _ now: Instant) -> Bool {
+        limits.hasPaces && monitor.refusedSenders.contains(sender, at: .upstream(lane), now)
+    }
+}

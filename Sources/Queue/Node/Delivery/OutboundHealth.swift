@@ -1,0 +1,236 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What the failure to open a connection means.
+enum ConnectionFailure: Equatable {
+    /// The upstream said that it has too many connections.
+    case concurrencyLimit
+    /// It gave no such reason, but its other connections work.
+    case connectionLimit
+    case outage(isAccess: Bool, isConcurrency: Bool)
+}
+
+/// What connections and transactions show about an upstream, and the probes of one that is down.
+extension Outbound {
+    /// Records what a new session shows. Returns true if its upstream was down.
+    mutating func recordSession(
+        _ id: ConnectionID, tls: String, _ facts: ConnectionFacts, _ queue: inout MessageQueue, _ router: inout Router,
+        _ now: Now
+    ) -> Bool {
+        let lane = connections[id.key].lane
+        router.monitor.record(.tls(tls), of: lane, at: now.instant)
+        if connections[id.key].source.isDirect {
+            siteConnected(id, facts, &queue, &router, now)
+        } else if let expiry = facts.certificateExpiry {
+            router.monitor.record(
+                .certificate(expiry: expiry, notice: facts.certificateNotice), of: lane, at: now.instant)
+        }
+        let changes = router.monitor.record(
+            .connected(connect: facts.connect, greeting: facts.greeting), of: lane, at: now.instant)
+        return changes.contains(.cameUp)
+    }
+
+    /// Decides whether a connection that could not be opened shows a limit, which is recorded, or an outage.
+    func judgeFailure(
+        _ failure: UpstreamFailure, of connection: LaneConnection, _ queue: inout MessageQueue, _ router: inout Router,
+        _ now: Now
+    ) -> ConnectionFailure {
+        let lane = connection.lane
+        let against = failure.reply.map { router.classifier.classify($0, at: failure.stage, provider: nil).against }
+        // Connections that are still opening count too: a rejection is faster than TLS and a login.
+        if against == .concurrency, lanes[lane].pool.open > 0, router.monitor.health[lane].condition == .up {
+            router.monitor.record(.concurrencyLimit(others: lanes[lane].pool.open), of: lane, at: now.instant)
+            return .concurrencyLimit
+        }
+        if let job = connection.openedFor { queue.sourceFailed(for: job) }
+        // If other connections are open, treat this failure as the upstream's connection limit, but only if the upstream replied or
+        // was recently active. Otherwise those connections may be hanging, and further jobs should go elsewhere.
+        let working = lanes[lane].pool.open - lanes[lane].pool.connecting
+        let isAlive =
+            failure.reply != nil || router.monitor.health[lane].lastAnswer.map { $0 >= connection.idleSince } ?? false
+        if working > 0, isAlive, router.monitor.health[lane].condition == .up {
+            router.monitor.record(.connectionRefused(working: working), of: lane, at: now.instant)
+            return .connectionLimit
+        }
+        // A permanent rejection before MAIL, or a failed login, means that access is denied. Such an upstream is probed less
+        // often.
+        let isRefusal = failure.reply.map {
+            $0.isPermanent && against != .concurrency || against?.deniesAccess == true
+        }
+        return .outage(isAccess: isRefusal ?? failure.isAboutAccess, isConcurrency: against == .concurrency)
+    }
+
+    mutating func markDown(
+        _ lane: Int, _ reason: String, stage: Stage, isAccess: Bool, isConcurrency: Bool, _ queue: inout MessageQueue,
+        _ router: inout Router, _ random: inout SeededRandom, _ turn: inout Turn
+    ) {
+        lanes[lane].isDownForConcurrency = isConcurrency
+        let wasUp = router.monitor.health[lane].condition == .up
+        router.monitor.record(
+            isAccess ? .loginRefused(reason, stage) : .unreachable(reason, stage, spread: random.fraction()), of: lane,
+            at: turn.now.instant)
+        if wasUp {
+            let wait = router.monitor.health[lane].wait(at: turn.now.instant)
+            turn.log(.upstreamDown(lanes[lane].upstream.name, reason: reason, next: wait))
+        }
+        reportConnections(lane, &router, turn.now)
+        // Idle connections would leave no room for the probe.
+        for key in lanes[lane].pool.idle { close(key, &queue, &router, &turn) }
+    }
+
+    func hasRecentContact(_ lane: Int, _ router: Router, _ now: Now) -> Bool {
+        guard let contact = router.monitor.health[lane].lastContact else { return false }
+        return now.instant - contact < lanes[lane].upstream.timeouts.connect / 2
+    }
+
+    /// Opens one connection to an upstream that is down, when its probe is due, even if other upstreams carry all its
+    /// mail.
+    mutating func probe(
+        _ lane: Int, _ queue: borrowing MessageQueue, _ router: inout Router, _ state: NodeStatus.State,
+        _ random: inout SeededRandom, _ turn: inout Turn
+    ) {
+        guard let at = nextProbe(lane, router), at <= turn.now.instant else { return }
+        router.monitor.record(.probeBegan, of: lane, at: turn.now.instant)
+        if let domain = lanes[lane].sites.network.nextProbeDomain() {
+            probe(lane, at: domain, queue, &router, state, &random, &turn)
+        } else {
+            open(lane, queue, &router, &turn)
+        }
+    }
+
+    /// When to probe an upstream that is down; nil if it is up or no connection may be opened.
+    func nextProbe(_ lane: Int, _ router: Router) -> Instant? {
+        guard case .down(_, let at) = router.monitor.health[lane].condition, lanes[lane].mayProbe,
+            !router.monitor.health[lane].isOff
+        else { return nil }
+        return at
+    }
+
+    func unreachableReply(_ lane: Int, _ router: Router) -> Reply {
+        let reason = router.monitor.health[lane].lastFailure ?? "unreachable"
+        return Reply(451, 4, 4, 1, "No upstream could be reached: \(lanes[lane].upstream.name): \(reason)")
+    }
+
+    /// Finds the stalled connections, and shows each lane's queue to the monitor.
+    func surveyLanes(_ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now) -> (
+        stalled: [StalledConnection], isAnyCongested: Bool
+    ) {
+        let limits = lanes.indices.map { router.monitor.stallLimit(of: $0) }
+        var stalled: [StalledConnection] = []
+        connections.forEach { key, connection in
+            if let wait = stalledTime(of: connection, stallLimit: limits[connection.lane], queue, now) {
+                stalled.append((ConnectionID(key), connection.lane, wait))
+            }
+        }
+        var isAnyCongested = false
+        for lane in lanes.indices {
+            var sample = QueueSample()
+            sample.ready = lanes[lane].readyCount
+            sample.waiting = lanes[lane].countWaiting()
+            sample.isPaced = lanes[lane].isPaced && router.limits.hasPaces
+            sample.connections = lanes[lane].pool.open
+            sample.stalls = stalled.filter { $0.lane == lane }.map(\.wait)
+            let peers = sample.waiting > 0 ? router.peers(of: lane) : []
+            if router.monitor.review(sample, of: lane, peers: peers, at: now.instant) { isAnyCongested = true }
+        }
+        return (stalled, isAnyCongested)
+    }
+
+    /// Whether a stalled transaction has missed `targetDelay` or, before its final dot, is about to or keeps other mail waiting.
+    func isTooLate(
+        _ handed: LaneConnection.Handed, on connection: LaneConnection, _ queue: borrowing MessageQueue,
+        _ router: Router, _ now: Now
+    ) -> Bool {
+        guard queue.jobs.contains(handed.job) else { return false }
+        if handed.isDotSent {
+            return stalledTime(of: connection, stallLimit: router.settings.targetDelay, queue, now) != nil
+        }
+        let age = max(now.instant - handed.queued, now.wall - queue.jobs[handed.job].begun)
+        return age >= router.monitor.latestMove || router.monitor.isCongested(connection.lane, at: now.instant)
+    }
+
+    /// Tells the monitor and the limits what a transaction has shown.
+    mutating func recordEvidence(
+        _ found: inout TransactionFindings, _ handed: LaneConnection.Handed, _ lane: Int, _ queue: inout MessageQueue,
+        _ router: inout Router, _ waits: Waits, _ now: Now
+    ) -> ConditionChanges {
+        found.evidence.began = handed.began
+        found.evidence.failed = found.failed.count
+        found.evidence.isOverdue = handed.stall != nil
+        let key = queue.jobs[handed.job].message
+        if !found.failed.isEmpty {
+            let first = queue[key].recipients[Int(handed.recipients[0])]
+            found.evidence.isFirstTry = first.tries <= 1
+            found.evidence.isMessageRejected = found.failed.contains(where: \.failure.isUnexplainedRejection)
+            found.evidence.isKnownDestinationFault =
+                found.isOfDestination && waits.destinations.known(first.address) != nil
+                && !router.monitor.results[lane].defersEverything
+        }
+        if let (kind, reply) = found.objection {
+            let user = queue[key].userName
+            let name = (queue[key].reversePath?.description ?? "<>") + (user.isEmpty ? "" : " (user \(user))")
+            router.monitor.record(
+                .objection(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
+        }
+        if found.evidence.delivered > 0 { countSent(found.evidence.delivered, to: handed.provider, lane, &router, now) }
+        if let stage = found.evidence.throttledAt {
+            // Throttling at MAIL applies to the whole upstream, not to one provider.
+            router.limits.rateLimited(upstream: lane, provider: stage == .mail ? nil : handed.provider, at: now.instant)
+        }
+        return router.monitor.record(found.evidence, of: lane, for: queue.mail(of: handed.job), at: now)
+    }
+
+    private mutating func countSent(
+        _ recipients: Int, to provider: ProviderID, _ lane: Int, _ router: inout Router, _ now: Now
+    ) {
+        lanes[lane].resetRetryPauses()
+        router.cost.sent(upstream: lane, recipients: recipients, at: now)
+        let wasPaced = router.limits.hasPaces
+        router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)
+        // The throttling has ended, so release the jobs that waited for it. They would delay later mail.
+        if wasPaced, !router.limits.hasPaces {
+            lanes.indices.forEach { lanes[$0].askLimits(at: now.instant) }
+        }
+    }
+
+    mutating func recordReportedFailure(
+        _ event: FeedbackEvent, _ found: Classification?, _ mail: MailKey, at upstream: Int, _ router: inout Router,
+        _ now: Now
+    ) {
+        let cause = FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, found)
+        if event.kind == .bounced, let cause {
+            lanes[upstream].countLateFailure(at: now.instant)
+            router.monitor.record(
+                .reportedFailure(event.smtpReply, cause, mail.provider), of: upstream, at: now.instant)
+        }
+        // Throttling counts against the upstream too: although the upstream retries by itself, the mail is delayed.
+        guard found?.against.isThrottling == true || cause == .block || cause == .permission else { return }
+        let recipient = event.recipient.senderKey(user: "")
+        router.monitor.record(
+            .reportedBlock(mail, reply: event.reply, recipient: recipient), of: upstream, at: now.instant)
+    }
+
+    /// Whether mail that queues for this upstream waits only for its turn.
+    func isWorking(_ lane: Int, at now: Now, _ router: Router) -> Bool {
+        guard router.monitor.health[lane].isUsable, !router.monitor.health[lane].isRefusing else { return false }
+        let trouble = UpstreamStatus.Trouble(of: lane, router, isConnected: lanes[lane].pool.open > 0, at: now)
+        return trouble.map { $0.reply == nil && $0.delaySeconds == nil } ?? true
+    }
+
+    /// An upstream that is down gets probes instead. A check must not exceed the cluster's limit on connections either.
+    func isIdle(_ lane: Int, _ now: Now, _ router: Router) -> Bool {
+        router.monitor.health[lane].isUsable && lanes[lane].pool.open == 0
+            && !router.limits.used(upstream: lane, at: now.instant).contains {
+                $0.name == "connections" && $0.used >= $0.limit
+            }
+    }
+
+    /// The lanes of the configured upstreams, and of removed ones that still have open connections.
+    func shownLanes(_ router: Router) -> [Int] {
+        lanes.indices.filter { !router.monitor.health[$0].isRemoved || lanes[$0].pool.open > 0 }
+    }
+}

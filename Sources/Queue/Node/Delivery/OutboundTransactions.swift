@@ -1,0 +1,231 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// The life of a transaction.
+extension Outbound {
+    mutating func transact(
+        _ key: JobKey, on id: ConnectionID, reportSender: Address?, _ queue: inout MessageQueue,
+        _ journals: inout JournalTable, _ router: inout Router, _ turn: inout Turn
+    ) {
+        let lane = connections[id.key].lane
+        if queue.jobs[key].recipients.count > 1 { splitIfLong(key, for: id, &queue, &router, turn.now) }
+        let (message, recipients) = (queue.jobs[key].message, queue.jobs[key].recipients)
+        let journal = queue[message].journal
+        let transaction = transactions.insert(TransactionState(connection: id, journal: journal)).number
+        let upstream = lanes[lane].upstream.name
+        let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
+        queue.jobs[key].place = .running(id)
+        stalls.recordActivity(at: turn.now.instant)
+        queue.jobs[key].hasBegun = true
+        queue.jobs[key].needsFreshConnection = false
+        if queue.jobs[key].isRetry { lanes[lane].beginRetry() }
+        let handed = LaneConnection.Handed(
+            id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
+            isRetry: queue.jobs[key].isRetry, began: turn.now.instant, queued: queue.jobs[key].queued,
+            isAhead: connections[id.key].current?.isDotSent == false)
+        if connections[id.key].current == nil {
+            connections[id.key].current = handed
+        } else {
+            connections[id.key].next = handed
+        }
+        connections[id.key].used += 1
+        let record = AttemptRecord(
+            message: queue[message].id, number: attempt, time: turn.now.wall, upstream: upstream, recipients: recipients
+        )
+        _ = journals.append(record, to: journal)
+        let offset = queue[message].offset
+        journals.withAnswered(in: journal) { $0.record(upTo: offset &+ 1) }
+        journals.follow(journal, by: .attempt(id, transaction: transaction))
+        turn.emit(
+            .transact(
+                id,
+                queue[message].transaction(
+                    transaction, attempt: attempt, to: recipients, content: queue.content(of: queue[message]),
+                    senderOfReports: reportSender)))
+        if turn.has(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
+    }
+
+    /// The remainder of a split job is divided into jobs of at most this many transactions, because each later split copies all of
+    /// a job's remaining recipients.
+    private static let transactionsPerJob = 32
+
+    /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
+    private mutating func splitIfLong(
+        _ key: JobKey, for id: ConnectionID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+    ) {
+        let lane = connections[id.key].lane
+        guard let (first, limit) = firstTransaction(of: key, queue, on: id) else { return }
+        router.limits.reduce(
+            upstream: lane, provider: queue.jobs[key].provider,
+            recipients: lanes[lane].nextRecipients(of: key, queue) - first.count,
+            at: now.instant)
+        let chosen = Set(first)
+        let rest = queue.jobs[key].recipients.filter { !chosen.contains($0) }
+        queue.jobs[key].recipients = first
+        let size = limit * Self.transactionsPerJob
+        for start in stride(from: 0, to: rest.count, by: size).reversed() {
+            let part = queue.splitOff(Array(rest[start...].prefix(size)), from: key)
+            let job = queue.jobs[part]
+            queue.jobs[part].place = .ready(upstream: lane)
+            lanes[lane].count(1, of: job.provider)
+            if lanes[lane].isDirect {
+                enterSite(part, lane, atHead: true, &queue, &router, now)
+            } else {
+                queue.jobs[part].standing = lanes[lane].enqueueFirst(
+                    part, priority: job.priority, isRetry: job.isRetry)
+            }
+        }
+    }
+
+    /// Whether to assign a connection's next message when its current transaction begins, instead of at the final dot.
+    /// If the upstream is faster than a commit, two attempts then commit concurrently (`queue.md`, 'Uncertain').
+    func mayAssignAhead(to id: ConnectionID, _ queue: borrowing MessageQueue, _ router: inout Router, _ now: Now)
+        -> Bool
+    {
+        guard connections.contains(id.key), connections[id.key].mayPipeline,
+            !connections[id.key].source.isDirect, let current = connections[id.key].current,
+            !transactions[SlabKey(number: current.id)].isAttemptCommitted, queue.jobs.contains(current.job)
+        else { return false }
+        let lane = connections[id.key].lane
+        // Only if no other connection would take the job sooner, and the current message is not large.
+        return lanes[lane].reusableCount > lanes[lane].pool.open
+            && lanes[lane].upstream.pipelining
+            && queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit
+            && router.monitor.checkConnections(to: lane, at: now.instant).isUsable
+            && !router.monitor.health[lane].isRefusing
+            && lanes[lane].pool.open <= router.limits.connections(upstream: lane, at: now.instant)
+    }
+
+    func permitsFinalDot(transaction: UInt64, at now: Now, _ cluster: ClusterNode) -> Bool {
+        let key = SlabKey(number: transaction)
+        guard transactions.contains(key),
+            transactions[key].isAttemptCommitted || cluster.settings.has(.dotWithoutAttempt)
+        else { return false }
+        if cluster.settings.has(.dotWithoutLease) { return true }
+        let journal = transactions[key].journal
+        return transactions[key].orphan == nil && cluster.isActive(journal)
+            && cluster.holdsLease(journal, for: ClusterSettings.leaseGuard, at: now.instant)
+    }
+
+    /// Starts the next transaction, or idles or closes the connection. Returns the next one if the connection has broken.
+    mutating func moveOn(
+        from current: LaneConnection.Handed, on id: ConnectionID, isUsable: Bool, mayIdle: Bool,
+        _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
+    ) -> LaneConnection.Handed? {
+        let lane = connections[id.key].lane
+        var next = connections[id.key].next.take()
+        var response: Duration?
+        if isUsable, current.isDotSent, queue.jobs.contains(current.job),
+            queue[queue.jobs[current.job].message].contentCount <= Node.inlineLimit,
+            let since = waitingSince(current, lastProgress: connections[id.key].lastProgress)
+        {
+            response = turn.now.instant - since
+        }
+        connections[id.key].lastProgress = turn.now.instant
+        if isUsable {
+            next?.begin(at: turn.now.instant)
+            connections[id.key].current = next.take()
+            connections[id.key].idleSince = turn.now.instant
+            lanes[lane].pool.removePipelinable(id)
+            if connections[id.key].current == nil {
+                if connections[id.key].used >= connections[id.key].messageLimit || !mayIdle
+                    || router.monitor.health[lane].isOff
+                    || router.monitor.health[lane].isRefusing && lanes[lane].pool.open > 1
+                    || lanes[lane].pool.open > router.limits.connections(upstream: lane, at: turn.now.instant)
+                {
+                    close(id, &queue, &router, &turn)
+                } else {
+                    lanes[lane].pool.addIdle(id)
+                }
+            }
+        } else {
+            remove(id, &queue, &router, turn.now)
+        }
+        router.monitor.record(
+            .timing(
+                total: turn.now.instant - current.began, response: response, isConnectionUsable: isUsable),
+            of: lane, at: turn.now.instant)
+        return next
+    }
+
+    /// Takes back a transaction that waits behind a final dot. The connection gets no other.
+    mutating func takePipelined(_ transaction: UInt64, from id: ConnectionID) -> LaneConnection.Handed? {
+        guard let connection = connection(id), connection.current?.isDotSent == true,
+            var next = connection.next, next.id == transaction
+        else { return nil }
+        update(id) { ($0.next, $0.messageLimit) = (nil, 0) }
+        next.isAhead = true
+        return next
+    }
+
+    /// Removes a transaction, and settles its account with the limits.
+    mutating func endTransaction(
+        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
+        isStale: Bool, _ router: inout Router, _ now: Now
+    ) -> TransactionState? {
+        let lane = source.lane
+        if handed.isRetry { lanes[lane].endRetry() }
+        if isStale {
+            router.limits.giveBack(
+                upstream: lane, provider: handed.provider, recipients: handed.recipients.count, at: now.instant)
+        } else {
+            router.limits.finished(upstream: lane, provider: handed.provider, at: now.instant)
+            router.limits.refundBudget(
+                upstream: lane, recipients: handed.recipients.count, accepted: results.count(where: \.isDelivered))
+        }
+        // The transaction's place in a provider's `maximumConnections` is free.
+        if source.isDirect { lanes[lane].askLimits(at: now.instant) }
+        return transactions.remove(SlabKey(number: handed.id))
+    }
+
+    /// The reason to repeat the transaction at once at the same upstream: it had too many recipients, or the null
+    /// reverse-path was rejected. Nil if neither applies.
+    mutating func reasonToRepeat(
+        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, _ lane: Int, _ queue: borrowing MessageQueue
+    ) -> String? {
+        if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
+            if let name = queue.jobs[handed.job].direct?.hosts.site {
+                let site = lanes[lane].sites.touch(.hosts(name))
+                lanes[lane].sites[health: site].refusedCount = results.count
+            } else {
+                lanes[lane].recordTooManyRecipients(results.count)
+            }
+            return "too many recipients for one transaction"
+        }
+        let isReport = queue[queue.jobs[handed.job].message].reversePath == nil
+        guard isReport, lanes[lane].upstream.nullSender, !lanes[lane].isDirect,
+            results.allSatisfy({ $0.refusesSender })
+        else { return nil }
+        return lanes[lane].switchReportSender() ? "the upstream rejects the null sender" : nil
+    }
+
+    /// Whether a journal has work in flight and, if `isOverdue`, which of its transactions hang on dead connections.
+    func activity(in id: JournalID, isOverdue: Bool, _ queue: borrowing MessageQueue, _ router: Router) -> (
+        isBusy: Bool, hanging: [(ConnectionID, transaction: UInt64)]
+    ) {
+        var isBusy = settling.values.contains { queue[$0.message].journal == id }
+        var hanging: [(ConnectionID, transaction: UInt64)] = []
+        transactions.forEach { key, transaction in
+            guard transaction.journal == id, transaction.orphan == nil else { return }
+            let lane = connection(transaction.connection)?.lane
+            let isDead = isOverdue && lane.map { router.monitor.health[$0].failingStage == .connect } == true
+            if isDead, isDotSent(transaction, key) { return }
+            if isDead { hanging.append((transaction.connection, key.number)) }
+            isBusy = true
+        }
+        return (isBusy, hanging)
+    }
+}
+
+extension SMTP.RecipientResult {
+    var isDelivered: Bool { if case .delivered = outcome { true } else { false } }
+
+    /// Whether MAIL was rejected permanently.
+    fileprivate var refusesSender: Bool {
+        if case .failed = outcome { stage == .mail } else { false }
+    }
+}

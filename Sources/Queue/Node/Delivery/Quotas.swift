@@ -1,0 +1,104 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Mail does not wait at an upstream whose daily quota is exhausted: it takes another upstream, or is postponed.
+extension Outbound {
+
+    /// The upstreams of the job's route that it cannot use only because their daily quota is exhausted.
+    func upstreamsWithoutQuota(for key: JobKey, isNullSender: Bool, _ queue: borrowing MessageQueue, _ router: Router)
+        -> Router.Mask
+    {
+        var exhausted: Router.Mask = 0
+        for lane in lanes.indices where lacksQuota(key, lane, queue, router) { exhausted |= 1 << Router.Mask(lane) }
+        guard exhausted != 0 else { return 0 }
+        let excluded = queue.jobs[key].tried | queue.jobs[key].lacking
+        return exhausted & router.mask(route: queue.jobs[key].route, isNullSender: isNullSender) & ~excluded
+    }
+
+    /// Ends a job that was just taken from its lane, if it lacks quota there. Its message is routed again in the next turn.
+    mutating func takeBackForQuota(
+        _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
+        _ now: Now
+    ) -> Bool {
+        guard !queue.jobs[key].hasToken, lacksQuota(key, lane, queue, router),
+            queue[queue.jobs[key].message].pendingCommand == nil
+        else { return false }
+        let message = queue.jobs[key].message
+        leaveLane(key, lane, &queue, &router, now)
+        waits.returnRecipients(of: key, to: message, &queue, now)
+        queue.scheduleAfterJob(message, at: now.instant)
+        lanes[lane].countTakenBack()
+        return true
+    }
+
+    /// Records the wait for `quotaProblem`, except for low-priority mail, which is denied the reserved quota on purpose.
+    mutating func recordWaitForQuota(
+        _ key: JobKey, at upstreams: Router.Mask, _ queue: borrowing MessageQueue, _ now: Now
+    ) {
+        guard queue.jobs[key].priority >= 0 else { return }
+        for lane in lanes.indices where upstreams.has(upstream: lane) {
+            lanes[lane].recordLackOfQuota(for: queue.jobs[key].provider, at: now.instant)
+        }
+    }
+
+    private func lacksQuota(_ key: JobKey, _ lane: Int, _ queue: borrowing MessageQueue, _ router: Router) -> Bool {
+        router.isQuotaExhausted(
+            upstream: lane, provider: queue.jobs[key].provider,
+            recipients: lanes[lane].nextRecipients(of: key, queue),
+            priority: queue.jobs[key].priority)
+    }
+
+    /// Reserves capacity for the job's next transaction. Returns false if the job must wait, or left the lane for lack of quota.
+    mutating func reserveCapacity(
+        _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
+        _ now: Now
+    ) -> Bool {
+        if queue.jobs[key].hasToken { return true }
+        if takeBackForQuota(key, lane, &queue, &router, &waits, now) { return false }
+        return lanes[lane].reserveOrPace(key, &queue, &router, now)
+    }
+
+    /// The most jobs per connection that may hold a reservation while they wait for a connection.
+    private static let grantedAhead = 2
+
+    /// Moves jobs whose limits have capacity again to the ready queues, but only as many as connections can take soon.
+    mutating func releasePaced(
+        _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits, _ now: Now
+    ) {
+        guard let next = lanes[lane].nextPaced(), next <= now.instant else { return }
+        // Make all queues due together. Otherwise the one whose wait happens to end first would get every token.
+        lanes[lane].askLimits(at: now.instant)
+        let enough = max(4, Self.grantedAhead * router.monitor.health[lane].allowedConnections)
+        while lanes[lane].readyCount < enough, !lanes[lane].isPaused,
+            let (key, source) = lanes[lane].popPaced(at: now.instant)
+        {
+            if takeBackForQuota(key, lane, &queue, &router, &waits, now) { continue }
+            lanes[lane].requeuePaced(key, from: source, &queue, &router, now)
+        }
+    }
+
+    /// Why a job is postponed whose upstreams have all reached a limit. Only a configured rate lets a backlog drain.
+    func delayAtLimit(of job: JobKey, _ queue: borrowing MessageQueue, _ router: Router, _ now: Now) -> Recipient.Delay
+    {
+        if queue.jobs[job].priority < 0 { return .bulk }
+        let route = router.mask(route: queue.jobs[job].route, isNullSender: false)
+        let open = route & router.monitor.usable & ~upstreamsWithoutQuota(for: job, isNullSender: false, queue, router)
+        let drains = lanes.indices.contains {
+            open.has(upstream: $0) && router.cost.overBudget(upstream: $0) == nil
+                && !router.isThrottled(queue[queue.jobs[job].message].senderKey, at: $0, now.instant)
+        }
+        return drains ? .rate : .unexpected
+    }
+
+    /// Tells the limits how many jobs wait per upstream and provider. The nodes' shares follow this demand.
+    func publishDemand(_ router: inout Router) {
+        for lane in lanes.indices {
+            for (provider, count) in lanes[lane].demand {
+                router.limits.demand(upstream: lane, provider: provider, due: count)
+            }
+        }
+    }
+}

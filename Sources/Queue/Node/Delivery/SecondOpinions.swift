@@ -1,0 +1,78 @@
+internal import Cluster
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// A message that an upstream rejects as spam is tried at only one other upstream. These second opinions are limited per
+/// sender, so that a spammer cannot damage the other upstreams' reputation.
+extension ClientBook {
+
+    /// The cluster-wide limit on second opinions for one user or client address at one provider.
+    private static let opinions = Rate(10, .messages, per: .hours(1))
+
+    /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
+    mutating func confirmSpam(
+        _ second: Failure, _ job: JobKey, _ queue: borrowing MessageQueue, _ router: Router, _ records: ClusterRecords,
+        _ now: Now
+    ) -> MailRule? {
+        let first = queue.jobs[job].failures?.first { $0.cause == .spam } ?? second
+        let sender = opinionKey(job, rejectedBy: first.upstream, queue, router)
+        add(.confirmations, of: .judged(sender), within: [Self.opinions], at: now.wall)
+        guard second.cause == .spam else { return nil }
+        return countSpam(of: judgedSender(job, queue, router), second.reply, records, now)
+    }
+
+    /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
+    /// opinions, the job bounces if the second upstream rejected all of those messages too, and is otherwise deferred.
+    mutating func secondOpinion(
+        for job: JobKey, after lane: Int, _ queue: inout MessageQueue, _ router: Router, _ now: Now
+    ) -> FailoverPolicy.Decision {
+        let mail = queue.mail(of: job)
+        if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
+        let sender = opinionKey(job, rejectedBy: lane, queue, router)
+        if reserve(.opinions, of: .judged(sender), within: [Self.opinions], at: now.wall) == nil {
+            return .failOver
+        }
+        let confirmed = used(
+            .confirmations, of: .judged(sender), per: Self.opinions.period, at: now.wall)
+        let asked = used(.opinions, of: .judged(sender), per: Self.opinions.period, at: now.wall)
+        return confirmed >= asked ? .bounce : .retryLater
+    }
+
+    /// Whose second opinions the job uses. A relay host judges the mail to all small domains itself, so those share one limit.
+    private func opinionKey(_ job: JobKey, rejectedBy lane: Int, _ queue: borrowing MessageQueue, _ router: Router)
+        -> String
+    {
+        let isRelayed = router.upstreams[lane].kind != .mx
+        return judgedSender(job, at: isRelayed ? router.providers.name(queue.jobs[job].provider) : nil, queue, router)
+            .key
+    }
+
+    /// The party responsible for a message: its user, or else its client address. The envelope sender could be forged.
+    private func judgedSender(
+        _ job: JobKey, at provider: String? = nil, _ queue: borrowing MessageQueue, _ router: Router
+    ) -> MailRule.Subject {
+        let key = queue.jobs[job].message
+        let user = queue[key].userName
+        let place =
+            provider ?? router.placeName(of: key, queue.jobs[job].recipients[0], queue.jobs[job].provider, queue)
+        return user.isEmpty
+            ? .clientAt(queue[key].clientName, provider: place) : .userAt(user, provider: place)
+    }
+
+    /// When two upstreams have both rejected this many messages as spam, the sender's mail to that provider is held.
+    private static let spamToHold = 10.0
+
+    /// Returns the rule that holds the sender, if it has now sent too much spam.
+    private mutating func countSpam(of sender: MailRule.Subject, _ reply: Reply, _ records: ClusterRecords, _ now: Now)
+        -> MailRule?
+    {
+        add(.spam, of: .judged(sender.key), within: [Self.opinions], at: now.wall)
+        let count = used(.spam, of: .judged(sender.key), per: Self.opinions.period, at: now.wall)
+        guard count >= Self.spamToHold, records.value(MailRule.key(suspending: sender), at: now.wall) == nil
+        else { return nil }
+        return MailRule(
+            sender, .hold, by: Node.ownName, reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",
+            at: now.wall)
+    }
+}

@@ -1,0 +1,166 @@
+internal import Cluster
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Why a job got no session with its site.
+struct SessionFailure {
+    let reply: Reply
+    let remote: String
+    let mayFailOver: Bool
+}
+
+/// Opens direct connections, and learns from those that become ready or fail.
+extension Outbound {
+
+    /// Opens a connection to a site, and reserves it for the job.
+    mutating func openSession(
+        for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, from sources: [String],
+        _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
+    ) {
+        // A working host that refuses a further connection is no reason to use its backup.
+        let hasBestHost = lanes[lane].sites.connections(to: site).contains {
+            connections[$0.key].direct.map {
+                $0.hosts.tiers == mail.hosts.tiers && mail.hosts.prefers($0.host)
+            } == true
+        }
+        let target = DirectTarget(
+            domain: mail.domain, hosts: hasBestHost ? mail.hosts.best : mail.hosts,
+            sources: sources.filter { !$0.isEmpty })
+        let id = open(lane, to: target, job: key, queue, &router, &turn)
+        connections[id.key].direct = DirectSession(
+            domain: mail.domain, hosts: mail.hosts, site: site, isAtNextHost: mail.isAtNextHost,
+            since: turn.now.instant, source: sources[0])
+        lanes[lane].sites.opened(id, to: site, at: turn.now.instant)
+        queue.jobs[key].standing = lanes[lane].reserve(id, for: key)
+    }
+
+    mutating func siteConnected(
+        _ id: ConnectionID, _ facts: ConnectionFacts, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
+    ) {
+        let lane = connections[id.key].lane
+        lanes[lane].sites.network.heard(at: now.instant)
+        guard let session = connections[id.key].direct else { return }
+        markReady(id, session, facts, messageLimit: siteLimits(for: session.domain, lane, router).messages, now)
+        if let next = lanes[lane].sites.first(at: session.site, isAtNextHost: session.isAtNextHost),
+            !lanes[lane].isPaced, let key = lanes[lane].takeReserved(id)
+        {
+            // More urgent mail may have arrived meanwhile.
+            if queue.jobs[next].priority > queue.jobs[key].priority {
+                enterSite(key, lane, atHead: true, &queue, &router, now)
+            } else {
+                queue.jobs[key].standing = lanes[lane].reserve(id, for: key)
+            }
+        }
+    }
+
+    /// A site that says "too many connections" may still be counting one that was just closed.
+    private static let concurrencyRetries = 3
+
+    /// Learns from the failure, and queues the connection's job again, or else returns how its try here ends.
+    mutating func sessionFailed(
+        _ session: DirectSession, for key: JobKey, _ mail: DirectTry, _ failure: DomainFailure, _ lane: Int,
+        _ queue: inout MessageQueue, _ router: inout Router, _ egress: inout Egress, _ configuration: NodeConfiguration,
+        _ now: Now
+    ) -> SessionFailure? {
+        let (site, source) = (session.site, session.source)
+        func end(_ reply: Reply = failure.reply, remote: String = failure.remote, mayFailOver: Bool) -> SessionFailure {
+            SessionFailure(reply: reply, remote: remote, mayFailOver: mayFailOver)
+        }
+        if failure.isAboutTLS || failure.reply.isPermanent {
+            if failure.isAboutTLS { egress.recordDenial(by: lane, failure.reply, domain: mail.domain, router, now) }
+            return end(mayFailOver: mail.isAtNextHost && !failure.isAboutTLS)
+        }
+        let job = queue.jobs[key]
+        let meaning = failure.refusal.map {
+            router.classify($0, at: .greeting, job.provider, job.message, job.recipients[0], queue, configuration)
+        }
+        let cause = SiteHealth.BackOff.Cause(failure.refusal, meaning)
+        let isCrowded = meaning?.against == .concurrency
+        let candidates = candidates(for: key, mail, at: site, lane, queue, router, now)
+        let others = candidates.filter { $0.session.source == source }
+        let hasTwin = others.contains { $0.session.isAtNextHost == session.isAtNextHost }
+        if cause != .block, cause != .greylisting, hasTwin || isCrowded && !others.isEmpty {
+            lanes[lane].sites[health: site].limitConnections(of: source, to: others.count, at: now.instant)
+            enterSite(key, lane, atHead: true, &queue, &router, now)
+            return nil
+        }
+        if session.isAtNextHost {
+            lanes[lane].sites[health: site].failedAtNextHost(at: now.instant)
+            return end(mayFailOver: true)
+        }
+        if now.instant - session.since >= Sites.patience { lanes[lane].sites[health: site].isSlow = true }
+        let failures = lanes[lane].sites[health: site].backOff(
+            source,
+            SiteHealth.BackOff(
+                cause: cause, reply: failure.reply, remote: failure.remote, since: session.since, last: now.instant))
+        if isCrowded, failures <= Self.concurrencyRetries {
+            enterSite(key, lane, atHead: true, &queue, &router, now)
+            return nil
+        }
+        if cause == .greylisting {
+            let greylisting = Greylisting(lane: lane, source: lanes[lane].sourceIndex(of: source))
+            for recipient in job.recipients { queue[job.message].recipients[Int(recipient)].greylisting = greylisting }
+            return end(mayFailOver: false)
+        }
+        // Peers behind the same address may hold all connections, and can take the mail over.
+        if isCrowded { egress.recordDenial(by: lane, failure.reply, domain: mail.domain, router, now) }
+        guard cause != .throttling else { return end(mayFailOver: true) }
+        if job.greylisting != nil { queue.sourceFailed(for: key) }
+        egress.recordDenial(by: lane, failure.reply, domain: mail.domain, router, now)
+        if !failure.remote.isEmpty, cause == .block || failure.isSilent || failures > 1 {
+            let result: SourceWatch.Result =
+                cause == .block ? .blocked(failure.refusal ?? failure.reply) : .unreachable(failure.reply)
+            router.monitor.record(
+                .source(source, router.receiver(of: key, mail, queue), result), of: lane, at: now.instant)
+        }
+        // A firewall may drop or reject the packets of one address.
+        guard cause == .block || failure.refusal == nil else { return end(mayFailOver: true) }
+        let (usable, pause) = sources(for: key, mail, at: site, lane, candidates, queue, router, now)
+        guard usable.isEmpty || mail.detour != nil else {
+            enterSite(key, lane, atHead: true, &queue, &router, now)
+            return nil
+        }
+        return end(pause?.reply ?? failure.reply, remote: pause?.remote ?? failure.remote, mayFailOver: true)
+    }
+
+    /// Lets new mail test the direct upstreams of its route that are down, since the silent domains may just be dead ones.
+    mutating func probeDirect(
+        for key: JobKey, _ queue: borrowing MessageQueue, _ router: inout Router, _ state: NodeStatus.State,
+        _ random: inout SeededRandom, _ turn: inout Turn
+    ) {
+        let down =
+            router.mask(route: queue.jobs[key].route, isNullSender: false) & router.monitor.direct
+            & ~(router.monitor.usable | router.monitor.off)
+        for lane in lanes.indices where down.has(upstream: lane) {
+            let domain = queue.domain(of: key)
+            if lanes[lane].sites.network.want(domain) { probe(lane, at: domain, queue, &router, state, &random, &turn) }
+        }
+    }
+
+    /// Opens a connection that carries no mail, if there is room for it.
+    mutating func probe(
+        _ lane: Int, at domain: String, _ queue: borrowing MessageQueue, _ router: inout Router,
+        _ state: NodeStatus.State, _ random: inout SeededRandom, _ turn: inout Turn
+    ) {
+        let share = max(1, router.limits.connections(upstream: lane, at: turn.now.instant))
+        guard state == .serving, lanes[lane].pool.open < share else {
+            return lanes[lane].sites.network.abandonProbe(of: domain)
+        }
+        let sources = lanes[lane].upstream.sourceAddresses.shuffled(using: &random)
+        let id = open(lane, to: DirectTarget(domain: domain, hosts: nil, sources: sources), queue, &router, &turn)
+        connections[id.key].probed = domain
+    }
+}
+
+extension SiteHealth.BackOff.Cause {
+    /// The cause of a failure before MAIL.
+    fileprivate init(_ refusal: Reply?, _ meaning: Classification?) {
+        switch (refusal, meaning) {
+        case (_, let meaning?) where meaning.replyClass == .greylisted: self = .greylisting
+        case (_, let meaning?) where meaning.against.isThrottling: self = .throttling
+        case (let reply?, let meaning?) where meaning.blocksAddress(reply, at: .greeting): self = .block
+        default: self = .noSession
+        }
+    }
+}

@@ -1,0 +1,44 @@
+internal import Cluster
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Finds the mail that waits because an upstream is faulty on this node.
+extension Egress {
+    mutating func recordDenial(by lane: Int, _ reply: Reply, domain: String = "", _ router: Router, _ now: Now) {
+        recordDenial(by: lane, reply, domain: domain, router, at: now.instant)
+    }
+
+    /// Notes that a message waits for a later try because of faulty upstreams on its route, which a peer might reach.
+    mutating func recordWaiting(
+        _ key: MessageKey, onRoute route: Int, _ queue: borrowing MessageQueue, _ router: Router
+    ) {
+        let upstreams = router.mask(route: route, isNullSender: queue[key].reversePath == nil) & faulty
+        let journal = queue[key].journal
+        for lane in router.upstreams.indices where upstreams.has(upstream: lane) {
+            recordDeferral(of: key, in: journal, at: lane)
+        }
+    }
+
+    /// Counts deferred mail as stranded only if upstreams refused it or its upstream is faulty. No peer can fix a full mailbox.
+    mutating func recordDeferred(_ job: JobKey, at upstream: String, _ queue: borrowing MessageQueue, _ router: Router)
+    {
+        let isFaulty = router.index(of: upstream).map { faulty.has(upstream: $0) } ?? false
+        guard isFaulty || queue.jobs[job].tried != 0 else { return }
+        recordWaiting(queue.jobs[job].message, onRoute: queue.jobs[job].route, queue, router)
+    }
+
+    /// With direct delivery, a domain may be backed off only because this node cannot reach it.
+    mutating func recordParked(
+        _ key: MessageKey, for recipient: Address, _ queue: borrowing MessageQueue, _ router: Router
+    ) {
+        guard
+            router.upstreams.indices.contains(where: {
+                faulty.has(upstream: $0) && router.upstreams[$0].kind == .mx
+            })
+        else { return }
+        recordWaiting(
+            key, onRoute: router.route(sender: queue[key].reversePath, recipient: recipient, marks: queue[key].marks),
+            queue, router)
+    }
+}

@@ -1,0 +1,85 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What an upstream's reports say about that upstream.
+extension Router {
+    /// Whether another upstream may succeed with a bounced message, and may be given it.
+    mutating func deservesResend(_ event: FeedbackEvent) -> Bool {
+        let fault = upstreamsFault(event)
+        guard fault != nil || event.cause == .provider else { return false }
+        return fault == .permission || monitor.authoritative & mask(of: [event.upstream]) == 0
+    }
+
+    private mutating func upstreamsFault(_ event: FeedbackEvent) -> Failure.Cause? {
+        FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, meaning(of: event))
+    }
+
+    /// What a deferral means for a later expiry. One that gives no reason leaves the earlier reason in place.
+    mutating func deferral(_ event: FeedbackEvent, after earlier: KeptMail.Deferral?) -> KeptMail.Deferral {
+        if upstreamsFault(event) != nil { return .blocked }
+        return event.receiversReply == nil && event.cause != .mailbox ? earlier ?? .deferred : .deferred
+    }
+
+    mutating func meaning(of event: FeedbackEvent) -> Classification? {
+        guard let reply = event.receiversReply else { return nil }
+        let provider = providers.provider(of: event.recipient.domainKey)
+        return classifier.classify(
+            code: reply.code, enhanced: reply.enhanced?.description ?? "",
+            text: String(decoding: reply.text, as: UTF8.self), provider: providers.name(provider), stage: nil)
+    }
+
+    /// Counts a report on kept mail for or against its upstream. Only the kept copy shows who sent the mail.
+    mutating func weigh(
+        _ event: FeedbackEvent, on position: Int, of key: MessageKey, _ queue: borrowing MessageQueue,
+        _ waits: inout Waits, _ rules: MailRules, _ turn: inout Turn
+    ) {
+        guard !event.kind.isByRecipient, let lane = index(of: event.upstream),
+            event.kind != .delivered || !monitor.outliers[lane].isEmpty
+        else { return }
+        let recipient = queue[key].recipients[position]
+        let provider = providers.provider(of: recipient.address.domainKey)
+        let mail = MailKey(sender: queue[key].senderKey, domain: recipient.address.destinationKey, provider: provider)
+        guard event.kind != .delivered else {
+            monitor.record(.confirmedKept(mail), of: lane, at: turn.now.instant)
+            return
+        }
+        guard let cause = upstreamsFault(event) else { return }
+        let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
+        let route = route(of: recipient, key, queue, rules, turn.now)
+        let ejected = monitor.blame(
+            reported: failure, for: mail, names(of: key, UInt32(position), provider, queue),
+            recipient: recipient.address.senderKey(user: ""),
+            alternatives: mask(route: route, isNullSender: false) & monitor.usable, at: turn.now.instant)
+        if let ejected { announceEjection(ejected, after: failure, &waits, &turn) }
+    }
+
+    /// The upstreams that accepted a recipient of the message during their silence, and have not reported on it since.
+    func overdueUpstreams(of message: borrowing Message) -> Set<String> {
+        var names: Set<String> = []
+        for recipient in message.recipients where recipient.isUnconfirmed {
+            guard let lane = index(of: recipient.upstream), let time = recipient.keptSince else {
+                continue
+            }
+            let mail = MailKey(sender: message.senderKey, domain: recipient.address.destinationKey, provider: .other)
+            if monitor.confirmations[lane].isOverdue(mail, accepted: time) { names.insert(recipient.upstream) }
+        }
+        return names
+    }
+
+    func wasRecentlySilent(
+        on recipient: Recipient, within period: Duration, _ clock: ClockState, _ configuration: NodeConfiguration,
+        _ now: Now
+    ) -> Bool {
+        guard configuration.keep.duration != nil, let lane = index(of: recipient.upstream),
+            let silence = monitor.confirmations[lane].state.silence,
+            silence.concerns(domain: recipient.address.destinationKey)
+        else { return false }
+        return silence.end.map { !configuration.keep.hasPassed(period, since: $0, clock, now) } ?? true
+    }
+
+    /// The key of both the gossip record with this node's confirmation counts and the cluster record with the shared state.
+    func confirmationKey(_ lane: Int) -> String { "confirmations/" + upstreams[lane].name }
+}

@@ -1,0 +1,47 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// What the queue needs to know about journals and their copies.
+extension ClusterNode {
+    /// Whether this node owns the journal, the first frame of its epoch is committed, and `retire` is not appended.
+    func isActive(_ id: JournalID) -> Bool { phase(of: id) == .active }
+
+    /// How many journals each disk has a copy of, as far as this node knows.
+    var journalLoads: [ReplicaID: UInt64] {
+        var loads: [ReplicaID: UInt64] = [:]
+        for replica in journals.values {
+            for member in replica.replicas { loads[member, default: 0] += 1 }
+        }
+        return loads
+    }
+
+    /// Whether one of the journal's replicas is on a disk that was replaced or forgotten.
+    func isLacking(_ id: JournalID) -> Bool {
+        let known = otherNodes + [settings.me]
+        return journals[id]?.replicas.contains { !known.contains($0) } ?? false
+    }
+
+    func mayBeTakenOver(_ id: JournalID, _ now: Now) -> Bool {
+        let replicas = journals[id]?.replicas ?? []
+        let live = replicas.filter(Set(live(at: now.instant)).contains)
+        return live.count > 1 && live.count > replicas.count / 2
+    }
+
+    var zones: Zones {
+        Zones((otherNodes + [settings.me]).reduce(into: [:]) { $0[$1] = gossip.text("zone", of: $1) })
+    }
+
+    func peerStatuses(at now: Now, _ records: ClusterRecords, _ peers: SeenPeers) -> [NodeStatus.PeerStatus] {
+        let known = Set(gossip.known).union(acquainted).subtracting([settings.me])
+        return known.sorted().map { peer in
+            NodeStatus.PeerStatus(
+                replica: peer, isAlive: gossip.isAlive(peer, within: settings.lease, at: now.instant),
+                isConnected: isConnected(peer), silentFor: gossip.silence(of: peer, at: now.instant),
+                isProvedDead: peers.dead.contains(peer), says: gossip.values(of: peer),
+                isForgotten: records.value(RecordKey.forgotten(peer), at: now.wall) != nil,
+                incarnation: incarnation(of: peer))
+        }
+    }
+}

@@ -1,0 +1,90 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+struct Damage: Sendable {
+    /// Descriptions of the damage, shown by `status`.
+    var reports: [String] = []
+    /// When a peer last showed that this node's disk had gone back to an earlier state.
+    var revertedAt: Instant?
+    /// The journals in which a read has failed since the process started.
+    var unreadable: Set<JournalID> = []
+    /// The damaged journals whose messages are being moved. `reaccepting` has the messages whose content is being read.
+    var journals: [JournalID] = []
+    var reaccepting: [Ticket: MessageKey] = [:]
+    /// The accept records of the messages that are still to be moved.
+    var accepts: [MessageID: AcceptRecord] = [:]
+
+    func problems(at now: Instant) -> [Problem] {
+        var problems: [Problem] = []
+        for line in reports {
+            problems.append(
+                Problem(
+                    .journalDamaged, severity: .warning, summary: line,
+                    effect: "readable messages are queued; those in the damaged part are lost on this node",
+                    baton:
+                        "uses the other copies; if there are none, holds unreadable "
+                        + "messages (baton queue list --state held)",
+                    you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
+        }
+        if let time = revertedAt, now - time < .hours(1) {
+            problems.append(
+                Problem(
+                    .diskReverted, severity: .warning,
+                    summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
+                    effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
+                    baton: "repairs its journals from the other nodes",
+                    you: "before stopping another node: baton wait --for can-lose-one"))
+        }
+        return problems
+    }
+
+    /// Begins to move the messages of damaged journals, once there is a journal to move them to.
+    mutating func beginMoving(
+        _ queue: borrowing MessageQueue, _ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        for id in self.journals {
+            for key in journals.unfinished(in: id, queue) {
+                let ticket = turn.makeTicket()
+                reaccepting[ticket] = key
+                turn.emit(.readContent(ticket, queue.content(of: queue[key]), limit: .max))
+            }
+            // Clear the list, so that a later call does not read the messages again.
+            journals[id]?.messages = []
+            setAsideIfMoved(id, &journals, cluster, &turn)
+        }
+    }
+
+    /// Sets a damaged journal aside once all its messages are committed in other journals. Called after each commit.
+    mutating func setAsideIfMoved(
+        _ id: JournalID, _ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
+    ) {
+        guard case .setAside(let moved) = journals[id]?.role, journals[id]?.unfinished == 0 else { return }
+        // If the target journal is gone, it has retired, so all its frames were committed.
+        if let moved, let target = journals[moved.journal], target.applied < moved.end { return }
+        // Messages that an earlier process moved count as committed only once their new journal has been taken over.
+        if journals.values.contains(where: { awaitsTakeover($0, cluster) }) { return }
+        journals[id] = nil
+        self.journals.removeAll { $0 == id }
+        turn.emit(.cluster(.disk(.setAside(id))))
+    }
+
+    /// Whether the journal had messages at start-up, and its takeover is not committed yet.
+    private func awaitsTakeover(_ journal: HeldJournal, _ cluster: ClusterNode) -> Bool {
+        if case .setAside = journal.role { return false }
+        if journal.hasRetire { return false }
+        return !journal.messages.isEmpty && cluster.phase(of: journal.id) ?? .takingOver == .takingOver
+    }
+
+    mutating func reportLosses(in report: SalvageReport) {
+        for message in report.unreadable {
+            reports.append(
+                "message \(message): part of its content is damaged; it remains in the damaged file")
+        }
+        for message in report.lost {
+            reports.append(
+                "message \(message): its accept record is damaged; it remains in the damaged file")
+        }
+    }
+}

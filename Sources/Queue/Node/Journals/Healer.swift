@@ -1,0 +1,117 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+
+/// Replaces lost copies of journals (`protocol.md`, 'Healing').
+///
+/// The owner sends the journal to a live node. When that copy is complete, the owner removes the lost replica and adds
+/// the new one, committing each change before the next. The same steps make a node a replica before a journal is handed
+/// over to it. An intact copy that has to move, for `baton node remove` or to spread over zones, is removed last instead.
+struct Healer: Sendable {
+    enum Step: Equatable {
+        case copy(to: ReplicaID)
+        case abandonCopy
+        /// Give a complete copy of this size a vote.
+        case add(ReplicaID, to: [ReplicaID], ByteCount)
+        case shrink(to: [ReplicaID])
+    }
+
+    /// One look at every journal that this node owns.
+    struct Pass {
+        let owned: [JournalID]
+        fileprivate let placement: Placement
+        fileprivate let maySingleGrow: Bool
+        fileprivate var copying: [JournalID]
+        fileprivate var hasRoom = true
+        fileprivate var loads: [ReplicaID: UInt64]?
+    }
+
+    private var pace = HealingPace()
+    /// With many journals and nothing to copy, healing pauses until this time.
+    private var pausedUntil = Instant(nanoseconds: .min)
+
+    func isDue(at now: Instant) -> Bool { now >= pausedUntil }
+
+    /// Returns the fraction of `cluster.healRate` to use, if it has changed.
+    mutating func adaptRate(to acceptTimes: Histogram, during pass: Pass, at now: Instant) -> Double? {
+        pace.look(at: acceptTimes, isCopying: !pass.copying.isEmpty, now) ? pace.share : nil
+    }
+
+    mutating func end(_ pass: Pass, hasManyJournals: Bool, at now: Instant) {
+        if pass.copying.isEmpty, hasManyJournals { pausedUntil = now + .seconds(1) }
+    }
+
+    func beginPass(_ placement: Placement, maySingleGrow: Bool, _ journals: JournalTable, _ cluster: ClusterNode)
+        -> Pass
+    {
+        let owned = journals.all.filter { isHealed($0, journals, cluster) }.sorted()
+        let copying = owned.filter { cluster.journals[$0]?.owner?.joining != nil }
+        return Pass(owned: owned, placement: placement, maySingleGrow: maySingleGrow, copying: copying)
+    }
+
+    func nextStep(
+        for id: JournalID, successor: ReplicaID?, in pass: inout Pass, _ journals: JournalTable, _ cluster: ClusterNode,
+        _ now: Now
+    ) -> Step? {
+        guard let owner = cluster.journals[id]?.owner, mayChange(owner, cluster) else { return nil }
+        let placement = pass.placement
+        // Older releases assume that a journal which was opened with one replica never gets more.
+        let mayGrow = pass.maySingleGrow || cluster.journals[id]?.copy.isSetShrunk == true
+        func findLack() -> Placement.Lack? {
+            placement.lack(of: owner.replicas, successor: successor, maySingleGrow: mayGrow)
+        }
+        if let joining = owner.joining?.replica {
+            guard let lack = findLack(), placement.isCandidate(joining) else { return .abandonCopy }
+            // Remove the lost member before adding the new one. Otherwise, if the new one failed too, only two of four replicas
+            // would be left, which is no majority.
+            let isNext = owner.replicas.count < placement.replicas || lack.isMove
+            let set = isNext ? owner.replicas + [joining] : lack.rest
+            guard owner.isJoined(at: now.instant) || cluster.settings.has(.joiningVotes),
+                placement.mayBecome(set, owner)
+            else {
+                return nil
+            }
+            return isNext ? .add(joining, to: owner.replicas, ByteCount(bytes: owner.committed)) : .shrink(to: set)
+        }
+        if let surplus = placement.surplus(of: owner.replicas, successor: successor) {
+            let rest = owner.replicas.filter { $0 != surplus }
+            if placement.mayBecome(rest, owner) { return .shrink(to: rest) }
+        }
+        guard pass.hasRoom, let lack = findLack() else { return nil }
+        pass.hasRoom = mayCopy(id, beside: pass.copying, owned: pass.owned.count, journals, cluster)
+        guard pass.hasRoom else { return nil }
+        let next = placement.replacement(for: lack, owner, successor: successor) {
+            let loads = pass.loads ?? cluster.journalLoads
+            pass.loads = loads
+            return loads
+        }
+        guard let next else { return nil }
+        pass.copying.append(id)
+        return .copy(to: next)
+    }
+
+    private static let mostConcurrentCopies = 128
+
+    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`healingRounds` of its journals at once.
+    private static let healingRounds = 16
+
+    /// Whether another copy may start. Each copy has its own rate limit, so their total size is capped at 0.25 s of `healRate`.
+    private func mayCopy(
+        _ id: JournalID, beside copying: [JournalID], owned: Int, _ journals: JournalTable, _ cluster: ClusterNode
+    ) -> Bool {
+        if copying.isEmpty { return true }
+        guard copying.count < min(owned / Self.healingRounds, Self.mostConcurrentCopies) else { return false }
+        let bytes = (copying + [id]).reduce(0) { $0 + (journals.usage(of: $1)?.compactedSize ?? journals.end(of: $1)) }
+        return bytes <= cluster.settings.healRate / 4
+    }
+
+    private func isHealed(_ id: JournalID, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
+        cluster.settings.has(.changeInTakeover)
+            ? journals.isOwned(id) : cluster.isActive(id) && !journals.isFinished(id)
+    }
+
+    private func mayChange(_ owner: JournalOwner, _ cluster: ClusterNode) -> Bool {
+        if cluster.settings.has(.changeInTakeover) { return owner.phase != .retiring && owner.isChangeCommitted }
+        return cluster.settings.has(.changesTogether) ? owner.phase == .active : owner.mayChange
+    }
+}

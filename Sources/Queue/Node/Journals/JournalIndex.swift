@@ -1,0 +1,94 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// The messages of each journal, and their removal from the index.
+extension JournalTable {
+    func unfinished(in id: JournalID, _ queue: borrowing MessageQueue) -> [MessageKey] {
+        indexed(in: id, queue).filter { !queue[$0].isOnlyKept }
+    }
+
+    /// The unfinished and the kept messages.
+    func indexed(in id: JournalID, _ queue: borrowing MessageQueue) -> [MessageKey] {
+        self[id]?.messages.filter { queue.contains($0) } ?? []
+    }
+
+    mutating func forgetMessages(
+        of id: JournalID, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+    ) {
+        for key in indexed(in: id, queue) { forget(key, &queue, &waits, &kept, now) }
+        self[id]?.messages = []
+    }
+
+    mutating func forget(
+        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+    ) {
+        if queue[key].keptCount > 0 {
+            for position in queue[key].recipients.indices { kept.stopKeeping(position, of: key, in: &queue) }
+        }
+        kept.setOnlyKept(false, key, &queue, &self)
+        waits.unpark(key, in: &queue, now)
+        let journal = queue[key].journal
+        countFinished(size: queue[key].size, in: journal)
+        _ = queue.remove(key)
+    }
+
+    mutating func forgetIfFinished(
+        _ key: MessageKey, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+    ) {
+        guard queue[key].unfinished == 0 else { return }
+        if queue[key].keptCount > 0 {
+            kept.setOnlyKept(true, key, &queue, &self)
+        } else {
+            forget(key, &queue, &waits, &kept, now)
+        }
+    }
+
+    /// Applies a checkpoint. If the copy has gaps, which may hide outcomes, removes the messages that the checkpoint does not list.
+    mutating func fold(
+        checkpoint frame: ScannedFrame, retained: [MessageID], of id: JournalID, _ queue: inout MessageQueue,
+        _ waits: inout Waits, _ kept: inout KeptMail, _ turn: Turn
+    ) {
+        if self[id]?.usage.hasGaps == true, !turn.has(.checkpointIgnored) {
+            let retained = Set(retained)
+            for key in indexed(in: id, queue) where !retained.contains(queue[key].id) {
+                forget(key, &queue, &waits, &kept, turn.now)
+            }
+        }
+        let listsFinished = retained.count > self[id]?.retained ?? 0
+        self[id]?.usage.noteCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
+    }
+
+    mutating func fold(
+        _ command: CommandRecord, _ verb: Command.Verb, in id: JournalID, upstream: String = "",
+        _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
+    ) {
+        guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
+        if command.removal != nil { queue.cancelled.append(key) }
+        queue[key].fold(command, verb, upstream: upstream, now)
+        forgetIfFinished(key, &queue, &waits, &kept, now)
+    }
+
+    /// The journals whose messages this node lists and counts: those that it owns, and those without a live owner.
+    func listed(at now: Now, _ cluster: ClusterNode) -> Set<JournalID> {
+        Set(all.filter { isListed($0, at: now, cluster) })
+    }
+
+    private func isListed(_ id: JournalID, at now: Now, _ cluster: ClusterNode) -> Bool {
+        if isOwned(id) { return true }
+        guard let replica = cluster.journals[id] else { return true }
+        // A copy outside the replica set may be outdated, since its journal may have retired without this disk.
+        guard replica.replicas.contains(cluster.settings.me) else { return false }
+        guard let owner = replica.promise?.owner, owner != cluster.settings.me else { return true }
+        return !cluster.gossip.isAlive(owner, within: cluster.settings.lease, at: now.instant)
+    }
+
+    func statuses(at now: Now, _ cluster: ClusterNode, _ pastCommits: PastCommits) -> [NodeStatus.JournalStatus] {
+        let live = Set(cluster.live(at: now.instant))
+        return all.sorted().compactMap { id in
+            self[id].map { .init($0, in: cluster, live: live, pastCommits, at: now) }
+        }
+    }
+}

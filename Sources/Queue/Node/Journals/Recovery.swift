@@ -1,0 +1,54 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import SMTP
+
+/// What start-up must do with a journal's file before the node starts.
+package enum Repair: Hashable, Sendable {
+    case none
+    /// Truncate the file. If `isMarked`, first durably mark the copy as not whole (`protocol.md`, 'Damaged copy').
+    case cut(to: UInt64, isMarked: Bool)
+    /// Leave the damaged file as it is. A single node moves the file's messages to another journal, then sets the file aside.
+    case leave
+}
+
+/// The journals found at start-up, kept until `start` passes them to the core.
+struct Recovery: Sendable {
+    struct Found: Sendable {
+        var promise: Promise?
+        var copy = JournalCopy()
+        var isRetired = false
+        /// Whether this is a single node's journal with intact frames after the damage.
+        var isTorn = false
+    }
+
+    var journals: [JournalID: Found] = [:]
+    /// The effects that `start` emits.
+    var effects: [NodeEffect] = []
+    var isOver = false
+
+    mutating func planRepair(
+        of id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void, _ damage: inout Damage,
+        _ configuration: NodeConfiguration, _ turn: Turn
+    ) rethrows -> (Repair, salvaged: SalvageReport?) {
+        guard let fault = scan.damage else { return (.none, nil) }
+        if turn.has(.flipTakenForTorn), !scan.framesAfterDamage { return (.cut(to: scan.end, isMarked: false), nil) }
+        effects.append(.note(.damage(id, at: fault.at, reason: fault.description)))
+        damage.reports.append("journal \(id): \(fault.description)")
+        // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
+        let isAlone = configuration.replicas == 1 && journals[id]?.copy.replicas?.count ?? 1 == 1
+        guard isAlone else {
+            journals[id]?.copy.isWhole = false
+            return (.cut(to: scan.end, isMarked: true), nil)
+        }
+        // Do not truncate to nothing: no node would ever claim or retire the empty journal.
+        guard scan.framesAfterDamage || scan.end == 0 else { return (.cut(to: scan.end, isMarked: false), nil) }
+        var salvage = Salvage()
+        try readAgain { salvage.add($0) }
+        let report = salvage.finish(scan, tail: .torn)
+        // The file has frame kinds that this version does not know, so leave the salvage to a newer version.
+        guard report.unknownKinds.isEmpty else { return (.leave, nil) }
+        journals[id]?.isTorn = true
+        return (.leave, report)
+    }
+}

@@ -1,0 +1,106 @@
+internal import Cluster
+internal import Crashes
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// What recipients must have in common to share a job.
+struct JobGrouping: Hashable {
+    let route: Int
+    let provider: ProviderID
+    let counted: DestinationKey?
+    let isInternationalized: Bool
+    /// The address has no ASCII form.
+    let needsSMTPUTF8: Bool
+    let greylisting: Greylisting?
+    /// The upstreams that accepted this recipient but did not deliver it. A resend must not use them.
+    let failed: Router.Mask
+}
+
+/// Groups due recipients into jobs, and counts those against their destinations' windows.
+extension Waits {
+    /// Like `makeJobs`, but returns the jobs without routing them.
+    mutating func createJobs(
+        of recipients: [Int], _ key: MessageKey, releasedBy: DestinationKey? = nil, begun: WallTime,
+        _ queue: inout MessageQueue, _ router: inout Router, _ rules: MailRules, _ now: Now
+    ) -> [JobKey] {
+        var isRetry = releasedBy != nil || queue[key].isBacklog
+        var groups: [(grouping: JobGrouping, recipients: [UInt32])] = []
+        var indices: [JobGrouping: Int] = [:]
+        for position in recipients {
+            if queue[key].recipients[position].tries > 0 { isRetry = true }
+            let grouping = routeRecipient(position, key, releasedBy, &queue, &router, rules, now)
+            if let known = groups.first?.grouping == grouping ? 0 : indices[grouping] {
+                groups[known].recipients.append(UInt32(position))
+            } else {
+                if !groups.isEmpty { indices[grouping] = groups.count }
+                groups.append((grouping, [UInt32(position)]))
+            }
+        }
+        return groups.enumerated().map { number, group in
+            // `Destinations.release` has already counted the first job against the window.
+            let isCounted = releasedBy != nil && number == 0
+            return createJob(
+                group.grouping, group.recipients, key, isRetry: isRetry, isCounted: isCounted, begun, &queue, router,
+                now)
+        }
+    }
+
+    /// Routes one recipient, and increments its count of tries.
+    func routeRecipient(
+        _ position: Int, _ key: MessageKey, _ releasedBy: DestinationKey?, _ queue: inout MessageQueue,
+        _ router: inout Router, _ rules: MailRules, _ now: Now
+    ) -> JobGrouping {
+        let recipient = queue[key].recipients[position]
+        let address = recipient.address
+        queue[key].recipients[position].tries += 1
+        return JobGrouping(
+            route: router.route(of: recipient, key, queue, rules, now),
+            provider: router.providers.provider(of: address.domainKey),
+            counted: releasedBy ?? (destinations.isEmpty ? nil : destinations.limited(address)),
+            isInternationalized: address.isInternationalized,
+            needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
+            failed: queue[key].wasResent && recipient.redirect.isEmpty
+                ? router.mask(of: recipient.failedUpstreams) : 0)
+    }
+
+    mutating func createJob(
+        _ grouping: JobGrouping, _ recipients: [UInt32], _ key: MessageKey, isRetry: Bool, isCounted: Bool,
+        _ begun: WallTime, _ queue: inout MessageQueue, _ router: Router, _ now: Now
+    ) -> JobKey {
+        let first = Int(recipients[0])
+        let destination = queue[key].recipients.read(first) { $0.address }.destinationKey
+        let job = Job(
+            message: key, recipients: recipients, route: grouping.route, generation: review.generation,
+            provider: grouping.provider, tried: grouping.failed, isRetry: isRetry,
+            begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
+            priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0, countedBy: grouping.counted,
+            greylisting: grouping.greylisting)
+        if let counted = grouping.counted, !isCounted { destinations.began(counted) }
+        queue[key].jobs += 1
+        let jobKey = queue.jobs.insert(job)
+        queue.claim(jobKey)
+        return jobKey
+    }
+
+    /// Removes a job and frees its place in its destination's window. Every job must end here.
+    mutating func removeJob(_ key: JobKey, _ queue: inout MessageQueue, _ now: Now) {
+        guard let job = queue.jobs.remove(key), let destination = job.countedBy else { return }
+        destinations.ended(destination, hadEvidence: job.hasEvidence, at: now.instant)
+    }
+
+    /// Stops counting a job against its destination's window, because its result says nothing about the destination.
+    mutating func uncount(_ job: JobKey, _ queue: inout MessageQueue, _ now: Now) {
+        if let destination = queue.jobs[job].countedBy.take() {
+            destinations.ended(destination, hadEvidence: true, at: now.instant)
+        }
+    }
+
+    /// Discards an unqueued job without counting its try, and makes its recipients due.
+    mutating func returnRecipients(of job: JobKey, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
+        queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
+        removeJob(job, &queue, now)
+        queue[key].jobs -= 1
+    }
+}

@@ -1,0 +1,47 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+
+struct RoutingShare: Sendable {
+    /// How far each peer's gossip has been read.
+    var heard: [ReplicaID: GossipDigest] = [:]
+    var next: Instant
+    /// For each kind of routing record, the change count at which it was last read.
+    var recordsRead: [String: UInt64] = [:]
+
+    init(at now: Instant) { next = now }
+
+    /// Kinds of the router's cluster records.
+    private static let recordKinds = ["count", "spent", "warmup"]
+
+    /// Passes changed routing records to the router: the peers' counts, and this node's own from before a restart.
+    mutating func applyRecords(_ router: inout Router, _ records: ClusterRecords, _ now: Now) {
+        for kind in Self.recordKinds where records.changes(ofKind: kind) != recordsRead[kind] {
+            recordsRead[kind] = records.changes(ofKind: kind)
+            for record in records.records(prefix: kind + "/", at: now.wall) {
+                router.limits.recordChanged(key: record.key, value: record.value, at: now)
+                router.cost.recordChanged(key: record.key, value: record.value, at: now)
+            }
+        }
+        router.planBudgets(at: now)
+    }
+
+    func publish(_ router: inout Router, _ cluster: inout ClusterNode, _ clients: inout ClientBook, _ now: Now) {
+        for (key, value) in router.monitor.publishReputation(providers: router.providers, at: now.instant) {
+            cluster.describe(key, value)
+        }
+        for (key, value) in router.limits.publish(at: now) { cluster.describe(key, value) }
+        if let value = clients.publish(at: now.wall) { cluster.describe(ClientBook.record, value) }
+        for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.describe(key, value) }
+    }
+
+    func isAlone(_ router: Router, _ cluster: ClusterNode) -> Bool {
+        cluster.otherNodes.isEmpty && router.limits.isAlone
+    }
+
+    /// When `shareRouting` must run next; nil on a standalone node whose router needs no timer.
+    func nextDeadline(_ router: Router, _ cluster: ClusterNode) -> Instant? {
+        isAlone(router, cluster) && !router.needsTime ? nil : next
+    }
+}

@@ -1,0 +1,83 @@
+internal import Cluster
+internal import Primitives
+internal import SMTP
+
+/// Looks addresses up in the suppression list, and among those who have unsubscribed.
+extension SuppressionList {
+    func suppression(
+        of address: Address, stored: StoredSuppressions = StoredSuppressions(), at now: Now, _ records: ClusterRecords
+    ) -> Suppression? {
+        guard maySuppress(stored, records) else { return nil }
+        let entry = stored.entry(named: address.description, orIn: records, at: now)
+        if entry?.isAutomatic == false { return entry }
+        return stored.entry(named: "@" + address.domainKey, orIn: records, at: now) ?? entry
+    }
+
+    /// The entry that stops a try. Someone who wants no mail still learns of their own bounces, if their address exists.
+    func suppression(
+        of address: Address, for key: MessageKey, _ stored: StoredSuppressions, at now: Now,
+        _ queue: borrowing MessageQueue, _ records: ClusterRecords, _ configuration: NodeConfiguration
+    ) -> Suppression? {
+        guard queue[key].isOwnReport, configuration.suppressions.check != .routing else {
+            return suppression(of: address, stored: stored, at: now, records)
+        }
+        return stored.entry(named: address.description, orIn: records, at: now).flatMap {
+            $0.cause == .bounce ? $0 : nil
+        }
+    }
+
+    func maySuppress(_ stored: StoredSuppressions, _ records: ClusterRecords) -> Bool {
+        !stored.isEmpty || records.has(kind: Suppression.kind)
+    }
+
+    /// Whether new messages have to be checked for suppressed recipients.
+    func mayBounceSuppressed(_ records: ClusterRecords, _ configuration: NodeConfiguration) -> Bool {
+        configuration.checksAtSubmission
+            && (index.mayHaveEntries || records.has(kind: Suppression.kind))
+    }
+
+    func keysToCheck(atAcceptanceOf submission: Submission, _ configuration: NodeConfiguration) -> [String] {
+        guard index.mayHaveEntries, configuration.suppressions.check == .auto,
+            submission.suppressedRecipients == nil
+        else { return [] }
+        return submission.envelope.recipients.flatMap { Suppression.keys($0.description) }
+            .filter { index.mayContain($0) }
+    }
+
+    /// Starts the suppression lookup that a try needs, and returns true if there is one. The try restarts when the result arrives.
+    mutating func beginLookup(
+        _ key: MessageKey, forcing forced: [Int], _ queue: borrowing MessageQueue, _ configuration: NodeConfiguration,
+        _ turn: inout Turn
+    ) -> Bool {
+        let checksList = configuration.checksSuppressionsAtTry(key, queue)
+        guard checksList || queue[key].list != nil, index.mayHaveEntries else {
+            return false
+        }
+        let keys = index.keys(forTryOf: queue[key], checksList: checksList)
+        guard !keys.isEmpty else { return false }
+        let ticket = turn.makeTicket()
+        index.suspendTry(of: key, forced: forced, until: ticket)
+        turn.emit(.suppressions(.find(ticket, keys: keys)))
+        return true
+    }
+
+    func isUnsubscribed(
+        _ position: Int, _ key: MessageKey, _ stored: StoredSuppressions, _ queue: borrowing MessageQueue, _ now: Now
+    ) -> Bool {
+        !stored.isEmpty
+            && index.unsubscriptionKeys(of: position, queue[key]).contains {
+                stored.records[$0]?.isVisible(at: now.wall) == true
+            }
+    }
+
+    /// Whether a recipient may have unsubscribed while the job waited for a connection.
+    func mayHaveUnsubscribed(_ job: JobKey, _ queue: borrowing MessageQueue) -> Bool {
+        let message = queue.jobs[job].message
+        guard queue[message].list != nil, index.unsubscribedAt >= queue.jobs[job].queued else {
+            return false
+        }
+        return queue.jobs[job].recipients.contains {
+            !index.unsubscriptionKeys(of: Int($0), queue[message], includingErased: false).isEmpty
+        }
+    }
+}

@@ -1,0 +1,145 @@
+internal import Cluster
+internal import Journal
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Attributes a node's mail to senders, and describes the findings.
+extension SenderWatch {
+
+    mutating func findRepetition(in submission: Submission, _ arrivals: Arrivals, _ configuration: NodeConfiguration)
+        -> Repetition?
+    {
+        var sketch: ContentSketch?
+        if case .streamed(let stream) = submission.content { sketch = arrivals.streams[stream]?.sketch }
+        let repetition = findRepetition(in: submission, streamed: sketch) { address in
+            configuration.recipients.isArchive(address) || address == configuration.recipients.redirect
+                || configuration.senderReputation.exempts(address)
+        }
+        // Imported and restored mail has its user, but no client.
+        guard repetition != nil, submission.user.isEmpty || IPAddress(client: submission.clientAddress) != nil else {
+            return nil
+        }
+        return repetition
+    }
+
+    /// Adds a piece to the stream's `ContentSketch`, before the recipients are known. Call this before appending the piece.
+    mutating func sketch(_ piece: [UInt8], of stream: StreamID, _ arrivals: inout Arrivals) {
+        var sketch = arrivals.streams[stream]?.sketch
+        if arrivals.streams[stream]?.pieces.isEmpty == true {
+            sketch = beginSketch(piece)
+        }
+        sketch?.add(piece)
+        arrivals.keep(sketch, of: stream)
+    }
+
+    /// Counts a transaction's recipients as tried, whatever their replies. Otherwise an outage that defers the valid recipients
+    /// would raise the bounce rate.
+    mutating func countTried(
+        _ handed: LaneConnection.Handed, of key: MessageKey, _ queue: borrowing MessageQueue, _ journals: JournalTable,
+        _ configuration: NodeConfiguration, _ now: Now
+    ) {
+        var tried = handed.recipients.count
+        if !configuration.recipients.archive.isEmpty {
+            tried -= handed.recipients.count {
+                configuration.recipients.isArchive(queue[key].recipients[Int($0)].address)
+            }
+        }
+        // Retries and mail over an hour old do not count towards the sender's hourly volume.
+        let isNew = !handed.isRetry && now.wall.milliseconds - queue[key].start.milliseconds < 3_600_000
+        let (first, time) = (isNew ? tried : 0, now.wall.unixSeconds)
+        let hash = (queue[key].originKey ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
+        if count(tried: tried, first: first, key: hash) { return }
+        count(
+            .init(
+                scope: watchedScope(key, queue, journals, configuration), time: time,
+                counts: .init(tried: tried, first: first)), key: hash, at: now)
+    }
+
+    func blamesSender(
+        _ address: Address, _ provider: ProviderID, _ router: Router, _ records: ClusterRecords,
+        _ configuration: NodeConfiguration, _ now: Now
+    ) -> Bool {
+        configuration.watchesSenders && !configuration.recipients.isArchive(address)
+            && records.outage(at: provider == .other ? address.domainKey : router.providers.name(provider), now) == nil
+    }
+
+    func watchedScope(
+        _ key: MessageKey, _ queue: borrowing MessageQueue, _ journals: JournalTable, _ configuration: NodeConfiguration
+    ) -> SenderScope? {
+        let journal = queue[key].journal
+        return configuration.senderReputation.scope(user: queue[key].userName, client: queue[key].clientName)?
+            .part(broadcast: journals[journal]?.producer.isUsed == true ? journal : nil)
+    }
+
+    /// Looks for unusual volumes, and returns the records of the usual ones to write.
+    mutating func reviewVolumes(_ records: ClusterRecords, _ clock: ClockState, _ now: Now) -> [RecordWrite] {
+        guard beginReview(at: now.instant) else { return [] }
+        for (sender, count) in volumes where count >= UsualVolume.leastUnusual {
+            guard let usual = usualVolume(of: sender, records, now), usual.isExceeded(by: count, at: now.wall) else {
+                continue
+            }
+            let reason = "\(count) recipients in this hour, against at most \(usual.peak) before"
+            find(sender, reason, isSevere: false, at: now)
+        }
+        let volumes = expire(at: now)
+        return !volumes.isEmpty && clock.isAgreed ? volumeRecords(volumes, records, now) : []
+    }
+
+    private func usualVolume(of sender: SenderScope, _ records: ClusterRecords, _ now: Now) -> UsualVolume? {
+        records.value(UsualVolume.key(sender), at: now.wall).flatMap { UsualVolume($0) }
+    }
+
+    private func volumeRecords(_ volumes: [SenderScope: Int], _ records: ClusterRecords, _ now: Now) -> [RecordWrite] {
+        var room = SenderWatch.maximumSenders - records.count(ofKind: UsualVolume.kind, at: now.wall)
+        var writes: [RecordWrite] = []
+        for (sender, count) in volumes.sorted(by: { $0.value > $1.value }) {
+            let (key, old) = (UsualVolume.key(sender), usualVolume(of: sender, records, now))
+            var new = old ?? UsualVolume(count, at: now.wall)
+            new.add(hour: count, at: now.wall)
+            if old == nil { room -= 1 }
+            guard new != old, old != nil || room >= 0 else { continue }
+            writes.append(RecordWrite(key: key, value: new.value, expiry: now.wall + UsualVolume.memory * 2))
+        }
+        return writes
+    }
+
+    func problems(at now: Now, _ versions: ClusterVersion, _ rules: MailRules, _ configuration: NodeConfiguration)
+        -> [Problem]
+    {
+        findings.sorted { $0.key.key < $1.key.key }.compactMap { scope, finding in
+            guard finding.until > now.instant, !rules.senders.contains(scope),
+                configuration.senderReputation.scope(user: scope.user ?? "", client: scope.client ?? "") != nil
+            else { return nil }
+            let isTooOld = configuration.senderReputation.policy == .hold && !versions.mayWrite(3)
+            return Problem(
+                .senderReputation, severity: .warning, subject: scope.key,
+                summary: "mail \(scope.words): \(finding.reason)",
+                effect: "providers may suspend the accounts through which all senders' mail goes",
+                baton: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
+                you:
+                    "stop it: baton reputation hold \(scope.options)  ·  if it is expected, exempt it in senderReputation"
+            )
+        }
+    }
+}
+
+extension NodeConfiguration {
+    var watchesSenders: Bool { senderReputation.policy != .off }
+}
+
+extension SenderReputationSettings {
+    fileprivate func exempts(_ recipient: Address) -> Bool {
+        exemptRecipients.contains { $0.matches(recipient.lookupKey.utf8) }
+    }
+
+    /// The scope under which this sender's mail is counted; nil if the sender is exempt or senders are not watched.
+    func scope(user: String, client: String) -> SenderScope? {
+        if user.isEmpty, !exemptClients.isEmpty, let address = IPAddress(client: client),
+            exemptClients.contains(where: { $0.contains(address) })
+        {
+            return nil
+        }
+        return policy != .off && !exemptUsers.contains(user) ? SenderScope(user: user, client: client) : nil
+    }
+}

@@ -1,10 +1,10 @@
 import Cluster
 import Journal
-import Node
 import Primitives
 import Routing
 import Testing
 
+@testable import Node
 @testable import SMTP
 
 /// What an upstream told of one recipient.
@@ -187,6 +187,15 @@ final class NodeProbe {
     }
 
     /// For what the node's own parts ask of each other.
+    /// Calls one of the node's own functions, as an event would.
+    func call(_ body: (inout Node) -> Void) {
+        perform { effects in
+            node.turn.advance(to: now)
+            body(&node)
+            node.turn.exchange(&effects)
+        }
+    }
+
     func mutate(_ body: (inout Node, inout [NodeEffect]) -> Void) { perform { body(&node, &$0) } }
 
     /// Switches an upstream on or off for the whole cluster, as a person does.

@@ -105,8 +105,7 @@ package struct Node: ~Copyable, Sendable {
             bounceUpstreams: configuration.bounces.upstreams, settings: configuration.routing,
             classifier: configuration.classifier, me: configuration.replica.description,
             start: configuration.incarnation)
-        outbound = Outbound(lanes: Lanes(configuration.upstreams))
-        outbound.hasFeedback = configuration.upstreams.contains(where: \.isConfirmed)
+        outbound = Outbound(configuration.upstreams)
         waits = Waits(
             stalled: StalledMessages(upstreams: configuration.upstreams.count),
             lifetimes: Lifetimes(configuration))
@@ -147,10 +146,10 @@ package struct Node: ~Copyable, Sendable {
             if cluster.isRestart(peer, incarnation) { duplicates.accepts.doubt(peer) }
             duplicates.reports.recordReturn(of: peer)
             // Redivide the sending limits at the next tick, so that this peer gets its share.
-            sharing.next = now.instant
+            sharing.schedule(at: now.instant)
             run(.greeted(peer, incarnation: incarnation))
         case .cluster(let event):
-            if case .stored = event { diskWatch.hasProgressed = true }
+            if case .stored = event { diskWatch.recordWrite() }
             run(event)
             if case .received(.pulse, _, _) = event { journals.checkReplicaSpace(cluster) }
             if case .received(.pulseReply, _, _) = event, !members.hasMajority || peers.alive.isEmpty {
@@ -166,7 +165,7 @@ package struct Node: ~Copyable, Sendable {
         case .recordsStored(let version): recordsExchange.recordsStored(version, cluster, &records, peers, &turn)
         case .diskMarked(let version): diskMarked(version)
         case .diskFull:
-            diskWatch.lastFull = now.instant
+            diskWatch.recordFullDisk(at: now.instant)
             setDiskLow(true)
         case .diskSpace(let free, let total): diskMeasured(free: free, total: total)
         case .unreadable(let journal, let message, let reason):
@@ -186,7 +185,7 @@ package struct Node: ~Copyable, Sendable {
         case .transactionEnded(let connection, let result): transactionEnded(connection, result)
         case .connectionClosed(let connection): connectionClosed(connection)
         case .connectionSilent(let connection): connectionSilent(connection)
-        case .transactionProgressed(let connection): outbound.update(connection) { $0.lastProgress = turn.now.instant }
+        case .transactionProgressed(let connection): outbound.recordProgress(on: connection, at: now.instant)
         case .connectionExpired(let connection): outbound.retire(connection, &queue, &router, &turn)
         case .feedback(let event): feedbackReceived(event)
         case .claim(let ticket, let claim): decide(claim, ticket)
@@ -207,7 +206,7 @@ package struct Node: ~Copyable, Sendable {
         case .sessionsEnded: sessionsEnded()
         case .drainTimedOut: drainTimedOut()
         case .resume: resume()
-        case .timeAgreed(let isAgreed): clock.isAgreed = isAgreed
+        case .timeAgreed(let isAgreed): clock.setAgreed(isAgreed)
         case .tick: tick()
         }
         if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations() }
@@ -224,7 +223,7 @@ package struct Node: ~Copyable, Sendable {
     package mutating func nextDeadline() -> Instant? {
         var next: Instant?
 
-        next.bringForward(to: arrivals.uncommitted.first?.deadline)
+        next.bringForward(to: arrivals.nextDeadline)
         next.bringForward(to: duplicates.nextDeadline)
         guard recovery.isOver else { return next }
         next.bringForward(to: cluster.deadline(at: now.instant))
@@ -243,7 +242,7 @@ package struct Node: ~Copyable, Sendable {
     }
 
     mutating func tick() {
-        draining.released = 0
+        draining.tick()
         run(.tick)
         journals.checkReplicaSpace(cluster)
         watchPeers()

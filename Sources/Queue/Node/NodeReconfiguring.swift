@@ -21,10 +21,9 @@ extension Node {
             run(.failover(lease: new.lease, isFast: new.isFastFailover))
         }
         router.change(settings: new.routing)
-        if configuration.replyRules != before.replyRules { router.classifier = configuration.classifier }
-        waits.lifetimes = Lifetimes(configuration)
-        outbound.hasFeedback = new.upstreams.contains(where: \.isConfirmed)
-        outbound.resetSites()
+        if configuration.replyRules != before.replyRules { router.change(classifier: configuration.classifier) }
+        waits.reconfigure(configuration)
+        outbound.reconfigure(new.upstreams)
         if new.routes != before.routes { checks.routesChanged() }
         if new.upstreams != before.upstreams || new.routes != before.routes
             || new.bounces.upstreams != before.bounces.upstreams
@@ -42,7 +41,7 @@ extension Node {
         if router.upstreams.count > outbound.lanes.count {
             for upstream in router.upstreams.dropFirst(outbound.lanes.count) { addLane(upstream) }
             // Read all gossip again, because peers may already have reported on the new upstreams.
-            sharing.heard = [:]
+            sharing.rereadGossip()
         }
         for lane in outbound.lanes.indices where outbound.lanes[lane].upstream != router.upstreams[lane] {
             outbound.lanes[lane].reconfigure(router.upstreams[lane])
@@ -51,7 +50,7 @@ extension Node {
             checks.reset(lane)
         }
         // Read the cluster records again, because some may concern new upstreams and limits.
-        sharing.recordsRead = [:]
+        sharing.rereadRecords()
         applyRecords()
         for lane in outbound.lanes.indices { waits.upstreams.endWaits(for: lane, now) }
         waits.review.recordRouteChange(queue)

@@ -30,9 +30,9 @@ struct Turn: Sendable {
     /// Borrows the host's array for one event, or gives it back. That saves an allocation and a copy.
     mutating func exchange(_ buffer: inout [NodeEffect]) { swap(&effects, &buffer) }
 
-    mutating func emit(_ effect: consuming NodeEffect) { effects.append(effect) }
+    mutating func emit(_ effect: NodeEffect) { effects.append(effect) }
 
-    mutating func log(_ event: consuming Note) { emit(.note(event)) }
+    mutating func log(_ event: Note) { emit(.note(event)) }
 
     mutating func send(_ message: Cluster.Message, to peer: ReplicaID) { emit(.cluster(.send(peer, message))) }
 }

@@ -27,9 +27,9 @@ package struct Router: Sendable {
     package var limits: Limits
     package var cost: Cost
     package var providers: Providers
-    package var classifier: ReplyClassifier
+    package internal(set) var classifier: ReplyClassifier
     /// Per upstream, the number of deliveries that wait to start on this node. The caller updates it before a choice.
-    package var ready: [Int]
+    package internal(set) var ready: [Int]
     // Per upstream, cached settings that every choice reads.
     private(set) var weights: [Double] = []
     private(set) var paces: [Double] = []
@@ -208,6 +208,10 @@ package struct Router: Sendable {
 
     /// The number of (route, provider) pairs with round-robin state, for checking the bound on memory.
     package var pairCount: Int { roundRobin.pairCount }
+
+    package mutating func change(classifier: ReplyClassifier) { self.classifier = classifier }
+
+    package mutating func record(ready jobs: Int, at upstream: Int) { ready[upstream] = jobs }
 }
 
 extension Router.Mask {

@@ -19,24 +19,24 @@ struct DiskWatchTests {
 
     @Test("a disk that is always busy, but completes writes, is neither slow nor stalled")
     func busy() {
-        let watch = watch { watch, tick, _ in watch.hasProgressed = tick % 2 == 0 }
+        let watch = watch { watch, tick, _ in if tick % 2 == 0 { watch.recordWrite() } }
         #expect(!watch.isStalled && watch.slowWait == nil)
     }
 
     @Test("a disk that completes a write each second is slow")
     func slow() {
-        let watch = watch { watch, tick, _ in watch.hasProgressed = tick % 4 == 0 }
+        let watch = watch { watch, tick, _ in if tick % 4 == 0 { watch.recordWrite() } }
         #expect(!watch.isStalled && watch.slowWait == .milliseconds(750))
     }
 
     @Test("a batch of many slow syncs is no stall")
     func longBatch() {
-        #expect(!watch { watch, tick, _ in watch.hasResponded = tick % 8 == 0 }.isStalled)
+        #expect(!watch { watch, tick, _ in if tick % 8 == 0 { watch.recordResponse() } }.isStalled)
     }
 
     @Test("a full disk is stalled only once it stops reporting that it is full", arguments: [20, 80])
     func full(untilTick: Int) {
-        let watch = watch { watch, tick, now in if tick % 4 == 0, tick < untilTick { watch.lastFull = now } }
+        let watch = watch { watch, tick, now in if tick % 4 == 0, tick < untilTick { watch.recordFullDisk(at: now) } }
         #expect(watch.isStalled == (untilTick == 20) && watch.slowWait == nil)
     }
 }

@@ -81,7 +81,7 @@ struct SuppressionTests {
 
     private func bounce(_ recipient: String, at probe: NodeProbe) {
         let reply = Reply(550, 5, 1, 1, "No such user")
-        probe.mutate { $0.hardBounced(address(recipient), reply, upstream: "up", probe.now, &$1) }
+        probe.call { $0.hardBounced(address(recipient), reply, upstream: "up") }
     }
 
     @Test(
@@ -97,7 +97,7 @@ struct SuppressionTests {
         }
         #expect(probe.notices.count == 1 && probe.answer(ticket) == nil)
         let journal = try #require(probe.frames.last).journal
-        probe.mutate { $0.committed(journal, upTo: $0.journals.end(of: journal) - 1, probe.now, &$1) }
+        probe.call { $0.committed(journal, upTo: $0.journals.end(of: journal) - 1) }
         #expect(probe.answer(ticket) == nil, "the accept frame alone is not enough")
         probe.answerDisk()
         #expect(probe.answer(ticket) == 250 && probe.results(id) == ["suppressed"])
@@ -144,11 +144,11 @@ struct SuppressionTests {
         }.started()
         let sure = Reply(550, 5, 1, 1, "No such user")
         let words = Reply(550, text: Array("user unknown".utf8))
-        probe.mutate { $0.hardBounced(address("ann@b"), sure, upstream: "up", probe.now, &$1) }
+        probe.call { $0.hardBounced(address("ann@b"), sure, upstream: "up") }
         #expect(probe.refusal(to: "ann@b")?.description.contains("5.1.1 No such user") == true)
-        probe.mutate { $0.hardBounced(address("bob@b"), words, upstream: "up", probe.now, &$1) }
+        probe.call { $0.hardBounced(address("bob@b"), words, upstream: "up") }
         #expect(probe.refusal(to: "bob@b") == nil)
-        probe.mutate { $0.hardBounced(address("Bob@b"), words, upstream: "up", probe.now, &$1) }
+        probe.call { $0.hardBounced(address("Bob@b"), words, upstream: "up") }
         #expect(probe.refusal(to: "bob@b") != nil)
         let noted = probe.notes.compactMap { if case .suppressed(let entry) = $0 { entry.address } else { nil } }
         #expect(noted == ["ann@b", "Bob@b"])
@@ -161,8 +161,8 @@ struct SuppressionTests {
         let probe = NodeProbe("up").started()
         add("ann@b", to: probe)
         let reply = Reply(550, 5, 1, 1, "No such user")
-        for _ in 0..<3 { probe.mutate { $0.hardBounced(address("ann@b"), reply, upstream: "up", probe.now, &$1) } }
-        for _ in 0..<3 { probe.mutate { $0.hardBounced(address("bob@b"), reply, upstream: "up", probe.now, &$1) } }
+        for _ in 0..<3 { probe.call { $0.hardBounced(address("ann@b"), reply, upstream: "up") } }
+        for _ in 0..<3 { probe.call { $0.hardBounced(address("bob@b"), reply, upstream: "up") } }
         let noted = probe.notes.count { if case .suppressed = $0 { true } else { false } }
         #expect(noted == 1)
     }
@@ -174,7 +174,7 @@ struct SuppressionTests {
             $0.suppressions.hardBounces = false
         }.started()
         let reply = Reply(550, 5, 1, 1, "No such user")
-        probe.mutate { $0.hardBounced(address("ann@b"), reply, upstream: "up", probe.now, &$1) }
+        probe.call { $0.hardBounced(address("ann@b"), reply, upstream: "up") }
         #expect(probe.refusal(to: "ann@b") == nil)
     }
 

@@ -110,7 +110,7 @@ struct LimitsSimulation {
             nextRecords: time)
         machine.heard[name] = Known(incarnation: incarnation, version: 1, movedAt: time)
         let now = Self.now(time, wallStart, machine)
-        machine.limits.quorum = quorum
+        machine.limits.configure(heartbeat: machine.limits.heartbeat, quorum: quorum)
         machine.limits.nodes(alive: [name], known: names.count, at: now.instant)
         for (key, value) in records.sorted(by: { $0.key < $1.key }) {
             machine.limits.recordChanged(key: key, value: value, at: now)

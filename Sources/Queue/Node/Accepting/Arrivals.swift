@@ -5,7 +5,7 @@ internal import SMTP
 /// Messages that are being accepted: large ones whose content is still arriving, and those with an uncommitted accept.
 struct Arrivals: Sendable {
     /// Accepts that wait for their commit, oldest first.
-    var uncommitted = Deque<(deadline: Instant, key: MessageKey)>()
+    private var uncommitted = Deque<(deadline: Instant, key: MessageKey)>()
     private(set) var streams: [StreamID: Stream] = [:]
     private var last: UInt64 = 0
 
@@ -44,5 +44,23 @@ struct Arrivals: Sendable {
         let lost = streams.filter { $0.value.journal == journal }.map(\.key)
         for stream in lost { streams[stream] = nil }
         return lost
+    }
+
+    // MARK: Commits
+
+    var nextDeadline: Instant? { uncommitted.first?.deadline }
+
+    mutating func awaitCommit(of key: MessageKey, until deadline: Instant) { uncommitted.append((deadline, key)) }
+
+    mutating func dropCommitted(_ queue: borrowing MessageQueue) {
+        while let first = uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted {
+            _ = uncommitted.popFirst()
+        }
+    }
+
+    /// The message may have been committed since.
+    mutating func popOverdue(at now: Instant) -> MessageKey? {
+        guard let deadline = nextDeadline, deadline <= now else { return nil }
+        return uncommitted.popFirst()?.key
     }
 }

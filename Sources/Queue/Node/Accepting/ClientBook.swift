@@ -16,7 +16,7 @@ package struct ClientBook: Sendable {
         case address(String)
         /// An address to which delivery reports are sent, with its domain in lower case.
         case reported(String)
-        /// A sender whose content was rejected at one provider (see NodeSpam.swift).
+        /// A sender whose content was rejected at one provider (see SecondOpinions.swift).
         case judged(String)
     }
 

@@ -13,6 +13,9 @@ struct Deduplicator: Sendable {
     let startedAt: Instant
     private let layout = AddressOnly()
 
+    /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
+    private static let silentParts = 3
+
     init(me: ReplicaID, at now: Instant) {
         repeats = WaitingRepeats(at: now)
         keys = KeyLookups(me: me)
@@ -48,12 +51,9 @@ struct Deduplicator: Sendable {
     /// Forgets the accepts that were truncated from this node's copy of a journal.
     mutating func forgetAccepts(of id: JournalID, beyond end: UInt64, _ journals: inout JournalTable) {
         guard let held = journals[id], held.notedUpTo > end else { return }
-        journals[id]?.notedUpTo = end
+        journals[id]?.recordAccepts(upTo: end)
         accepts.cut(id, to: end)
     }
-
-    /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
-    private static let silentParts = 3
 
     /// Prepares for resubmissions of the mail that silent peers accepted. Such a peer may be dead, and its clients may have been
     /// redirected to other nodes.

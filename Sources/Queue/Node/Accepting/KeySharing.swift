@@ -8,6 +8,9 @@ internal import Primitives
 /// before it accepts a message with an unknown key. That adds a round trip, but the traffic no longer grows with the cluster.
 extension Deduplicator {
 
+    /// The gossip key by which a node announces that it has enabled lookups.
+    private static let keyLookupsKey = "key-lookups"
+
     /// Announces the key of a message whose accept has just been committed.
     mutating func announce(
         _ key: Fingerprint, of message: MessageKey, _ queue: borrowing MessageQueue, _ cluster: ClusterNode,
@@ -43,9 +46,6 @@ extension Deduplicator {
         }
         turn.send(.taken(entry.journal, [TakenMessage(entry, at: turn.now.instant)]), to: peer)
     }
-
-    /// The gossip key by which a node announces that it has enabled lookups.
-    private static let keyLookupsKey = "key-lookups"
 
     /// Follows changes of the members, and returns the home nodes that are gone.
     mutating func updateKeyDirectory(

@@ -44,7 +44,7 @@ extension Node {
     package mutating func beginStream(at now: Now) -> StreamID? {
         guard roomForRest() == nil, let current = journals.current else { return nil }
         let stream = arrivals.begin(in: current)
-        journals[current]?.openStreams += 1
+        journals[current]?.beginStream()
         return stream
     }
 
@@ -66,7 +66,7 @@ extension Node {
     }
 
     mutating func endStream(in id: JournalID) {
-        journals[id]?.openStreams -= 1
+        journals[id]?.endStream()
         sealIfUnused(id)
     }
 
@@ -102,8 +102,7 @@ extension Node {
                 holdOrBounce(key, submission, content: content)
             case .streamed(let stream):
                 guard let arriving = arrivals.end(stream) else {
-                    turn.emit(
-                        .answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
+                    turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 0, "The message was lost, send it again"))))
                     return
                 }
                 defer { endStream(in: arriving.journal) }
@@ -113,14 +112,14 @@ extension Node {
         } catch {
             return turn.emit(.answer(ticket, .refused(Reply(envelopeTooLong: error))))
         }
-        queue[key].ticket = ticket
+        queue[key].awaitCommit(for: ticket)
         let journal = queue[key].journal
         if duplicates.recordAccept(record, endingAt: journals.end(of: journal), in: journal, &journals, versions, turn)
         {
             mark(record.id, in: journal, .twin)
         }
         if duplicates.suspects.take(abandoned: record.id) { submitterGone(record.id) }
-        arrivals.uncommitted.append((now.instant + Node.acceptTimeout, key))
+        arrivals.awaitCommit(of: key, until: now.instant + Node.acceptTimeout)
         if has(.acceptBeforeCommit) { turn.emit(.answer(ticket, .queued(submission.id))) }
         rollIfFull()
         if let repetition { count(repetition, of: key) }
@@ -190,7 +189,7 @@ extension Node {
     mutating func insert(_ message: consuming Message, _ record: AcceptRecord) -> MessageKey {
         let (journal, size) = (message.journal, message.size)
         let key = queue.insert(message)
-        if router.hasConditions { queue[key].marks = router.marks(for: RouteFacts(record)) }
+        if router.hasConditions { queue[key].match(routes: router.marks(for: RouteFacts(record))) }
         journals.add(key, size: size, to: journal, of: queue)
         guard !record.headerFields.isEmpty else { return key }
         if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.recordMarkedMail() }
@@ -202,22 +201,18 @@ extension Node {
         guard queue.contains(key) else { return }
         let mark = Activity.begin("acceptance", of: queue[key].id)
         defer { mark.end() }
-        queue[key].isCommitted = true
+        queue[key].markCommitted()
         // The accept timed out and was cancelled, so its client already got a 451.
         guard queue[key].unfinished > 0 || queue[key].ticket != nil else { return }
-        statistics.counters.accepted += 1
-        statistics.recent.add(.accepted, at: now.instant)
+        statistics.countAccepted(since: since, at: now.instant)
         flow.count(of: key, queue, now) { $0.accepted += 1 }
-        statistics.counters.acceptTime.record(now.instant - since)
-        if let ticket = queue[key].ticket.take() {
+        if let ticket = queue[key].takeTicket() {
             turn.emit(.answer(ticket, .queued(queue[key].id)))
         }
         let offset = queue[key].offset
         journals.withAnswered(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
         if let name = note.key { duplicates.announce(name, of: key, queue, cluster, &turn) }
-        while let first = arrivals.uncommitted.first, !queue.contains(first.key) || queue[first.key].isCommitted {
-            _ = arrivals.uncommitted.popFirst()
-        }
+        arrivals.dropCommitted(queue)
         turn.log(.accepted(note, took: now.instant - since))
         // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
         if queue[key].isUncertain {
@@ -233,14 +228,13 @@ extension Node {
     /// Rejects submissions that were not committed in time, and appends a `cancel` frame so that they are never
     /// delivered.
     mutating func expireAccepts() {
-        while let first = arrivals.uncommitted.first, first.deadline <= now.instant {
-            _ = arrivals.uncommitted.popFirst()
-            guard queue.contains(first.key), !queue[first.key].isCommitted,
-                let ticket = queue[first.key].ticket.take()
+        while let key = arrivals.popOverdue(at: now.instant) {
+            guard queue.contains(key), !queue[key].isCommitted,
+                let ticket = queue[key].takeTicket()
             else { continue }
             turn.emit(.answer(ticket, .refused(Reply(451, 4, 3, 2, "The disk is slow, try again later"))))
-            duplicates.accepts.forget(queue[first.key].id)
-            journals.appendCancel(first.key, by: Node.ownName, reason: Node.uncommittedReason, &queue, now)
+            duplicates.accepts.forget(queue[key].id)
+            journals.appendCancel(key, by: Node.ownName, reason: Node.uncommittedReason, &queue, now)
         }
     }
 }
@@ -284,7 +278,6 @@ extension ContentPiece {
 
 extension RouteFacts {
     init(_ record: borrowing AcceptRecord) {
-        self.init(
-            user: record.user, client: record.clientAddress, size: record.size, headerFields: record.headerFields)
+        self.init(user: record.user, client: record.clientAddress, size: record.size, headerFields: record.headerFields)
     }
 }

@@ -34,15 +34,28 @@ package struct ProducerStatus: Sendable {
 
 struct Producer: Sendable {
     /// The producer's position according to the last cursor in this node's copy of the journal, committed or not.
-    var cursor = CursorRecord()
+    private(set) var cursor = CursorRecord()
     /// Whether the journal belongs to a producer. It stays true after the producer has cleared its cursor.
-    var isUsed = false
+    private(set) var isUsed = false
     /// The initial cursor, which is appended once the journal is open.
-    var first: (ticket: Ticket, cursor: CursorRecord)?
+    private(set) var first: (ticket: Ticket, cursor: CursorRecord)?
     /// On the owner: requests whose frames are not committed yet.
-    var uncommitted = 0
+    private(set) var uncommitted = 0
     /// On the owner: the messages that were in flight at the last check, and those added since.
-    var window: [MessageKey] = []
+    private(set) var window: [MessageKey] = []
+
+    mutating func open(with cursor: CursorRecord, for ticket: Ticket) { first = (ticket, cursor) }
+    mutating func takeFirst() -> (ticket: Ticket, cursor: CursorRecord)? { first.take() }
+
+    mutating func advance(to new: CursorRecord) {
+        cursor = new
+        isUsed = true
+    }
+
+    mutating func beginRequest() { uncommitted += 1 }
+    mutating func endRequest() { uncommitted -= 1 }
+    mutating func track(_ key: MessageKey) { window.append(key) }
+    mutating func track(only keys: [MessageKey]) { window = keys }
 }
 
 /// Journals that a producer, such as a broadcast, fills. Each message is produced exactly once (`queue.md`, 'Producers').
@@ -55,7 +68,7 @@ extension Node {
         for id in journals.all where mayProduce(into: id) {
             guard let producer = journals[id]?.producer, producer.uncommitted == 0 else { continue }
             let window = producer.window.filter { queue.isInFlight($0, now) }
-            journals[id]?.producer.window = window
+            journals[id]?.producer.track(only: window)
             let unfinished = journals.unfinishedCount(in: id)
             // Leave half of the queue's capacity for other mail, and half of a checkpoint's capacity for bounces.
             let room = min(
@@ -89,8 +102,8 @@ extension Node {
             guard let replicas = replicasOfNext(now) else {
                 return turn.emit(.recorded(ticket, refused: "Too few cluster nodes are reachable"))
             }
-            journals[id] = HeldJournal(id)
-            journals[id]?.producer.first = (ticket, cursor)
+            journals.add(id)
+            journals[id]?.producer.open(with: cursor, for: ticket)
             run(.open(id, replicas))
         case .append(let id, var reached, let messages, let cursor):
             for message in messages {
@@ -99,8 +112,7 @@ extension Node {
                 } catch {
                     // The earlier messages stay accepted, and their frames carry the cursor reached so far.
                     journals.setCursor(reached, of: id)
-                    return turn.emit(
-                        .recorded(ticket, refused: "The envelope of a message is too large: \(error)"))
+                    return turn.emit(.recorded(ticket, refused: "The envelope of a message is too large: \(error)"))
                 }
                 reached.value = message.cursor
             }
@@ -135,7 +147,7 @@ extension Node {
         var record = AcceptRecord(submission, at: now.wall)
         record.cursor = message.cursor
         let key = try accept(&record, prefix: submission.prefix, content: content, in: id)
-        journals[id]?.producer.window.append(key)
+        journals[id]?.producer.track(key)
         if suppressions.mayBounceSuppressed(records, configuration) {
             bounceSuppressed(of: key, submission, content: content)
         }

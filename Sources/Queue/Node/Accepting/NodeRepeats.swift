@@ -28,7 +28,7 @@ extension Node {
 
     private mutating func answerRepeated(_ ticket: Ticket, _ submission: Submission, _ first: MessageID) {
         if case .streamed(let stream) = submission.content { streamAborted(stream) }
-        statistics.counters.repeated += 1
+        statistics.count(\.repeated)
         turn.emit(.answer(ticket, .queued(first)))
         turn.log(.repeated(first, client: submission.clientAddress))
     }

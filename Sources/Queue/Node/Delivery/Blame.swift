@@ -9,7 +9,7 @@ extension Router {
         of job: JobKey, witness: Int, _ queue: inout MessageQueue, _ waits: inout Waits, _ turn: inout Turn
     ) {
         guard let failures = queue.jobs[job].failures else { return }
-        queue.jobs[job].failures = nil
+        queue.jobs[job].forgetFailures()
         for failure in failures where failure.upstream != witness {
             blame(failure, job, witness: witness, &queue, &waits, &turn)
         }

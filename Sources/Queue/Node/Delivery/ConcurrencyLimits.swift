@@ -35,10 +35,7 @@ extension Outbound {
             mayRetry = others > 0 || pauseRetries(for: job, lane, queue, &router, &random, turn.now)
         }
         guard mayRetry, queue.jobs[job].concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
-        queue.jobs[job].concurrencyRetries += 1
-        queue.jobs[job].isRetry = true
-        queue.jobs[job].hasBegun = false
-        queue.jobs[job].needsFreshConnection = false
+        queue.jobs[job].retryAfterConcurrencyLimit()
         return rejected.map(\.0)
     }
 

@@ -71,8 +71,7 @@ extension Router {
     /// The lifetime configured on the route of the entry's first recipient, if any.
     func lifetimeOfRoute(_ key: MessageKey, _ entry: ParkedKey, _ queue: borrowing MessageQueue) -> Duration? {
         for recipient in queue[key].recipients where recipient.state == .parked(entry) {
-            let route = route(
-                sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].marks)
+            let route = route(sender: queue[key].reversePath, recipient: recipient.address, marks: queue[key].marks)
             return lifetime(route: route)
         }
         return nil

@@ -56,7 +56,7 @@ struct Lane: ~Copyable, Sendable {
     private var reserved: [(job: JobKey, connection: ConnectionID)] = []
     /// The greylisted job whose source address the next new connection should use.
     private var lastGreylisted: JobKey?
-    /// Set while retries wait for a free slot at the upstream (`NodeConcurrency`).
+    /// Set while retries wait for a free slot at the upstream (`ConcurrencyLimits.swift`).
     private(set) var retriesPausedUntil: Instant?
     /// How often retries were paused since the last delivery.
     private var retryPauses = 0
@@ -272,14 +272,14 @@ struct Lane: ~Copyable, Sendable {
 
     /// Counts a job that was routed here. It must then enter a queue.
     mutating func admit(_ key: JobKey, _ job: inout Job) {
-        job.place = .ready(upstream: index)
+        job.move(to: .ready(upstream: index))
         count(1, of: job.provider)
         if job.greylisting != nil { lastGreylisted = key }
     }
 
     mutating func enter(_ key: JobKey, _ job: inout Job, atHead: Bool) {
         assert(!isDirect)
-        job.standing =
+        let standing =
             if job.needsFreshConnection {
                 enqueueFresh(key)
             } else if atHead {
@@ -287,6 +287,7 @@ struct Lane: ~Copyable, Sendable {
             } else {
                 enqueue(key, for: job.fairKey, priority: job.priority, isRetry: job.isRetry)
             }
+        job.wait(at: standing)
     }
 
     mutating func takeLastGreylisted() -> JobKey? { lastGreylisted.take() }

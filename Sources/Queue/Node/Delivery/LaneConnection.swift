@@ -75,6 +75,11 @@ struct LaneConnection: Sendable {
 extension LaneConnection {
     var assignments: [Handed] { [current, next].compactMap { $0 } }
 
+    mutating func takeCurrent(_ transaction: UInt64) -> Handed? { current?.id == transaction ? current.take() : nil }
+    mutating func takeNext(_ transaction: UInt64) -> Handed? { next?.id == transaction ? next.take() : nil }
+    mutating func recordStall(_ reply: Reply) { current?.stall = reply }
+    mutating func endProbe() { probed = nil }
+
     /// Whether another transaction may be pipelined behind the current one.
     var mayPipeline: Bool { next == nil && capabilities.pipelining && used < messageLimit }
 

@@ -27,12 +27,13 @@ extension Lane {
         switch reserve(key, &queue, &router, now) {
         case .granted:
             servedPaced(source)
-            queue.jobs[key].standing = enqueue(
-                key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
-                isRetry: queue.jobs[key].isRetry)
+            queue.jobs[key].wait(
+                at: enqueue(
+                    key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
+                    isRetry: queue.jobs[key].isRetry))
         case .wait(let until) where pacedQueue(key, &queue, &router) == source:
-            queue.jobs[key].standing = paceFirst(
-                key, of: source, priority: queue.jobs[key].priority, until: until)
+            queue.jobs[key].wait(
+                at: paceFirst(key, of: source, priority: queue.jobs[key].priority, until: until))
         case .wait(let until):
             // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may do the same, so
             // count each move against the lane's work limit per tick.
@@ -62,7 +63,7 @@ extension Lane {
         let taken = router.limits.reserve(
             upstream: index, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, queue),
             isPaced: isThrottled(key, &queue, &router, now), at: now.instant)
-        if taken == .granted { queue.jobs[key].hasToken = true }
+        if taken == .granted { queue.jobs[key].takeToken() }
         return taken
     }
 
@@ -78,8 +79,8 @@ extension Lane {
 
     private mutating func pace(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, until: Instant) {
         let provider = pacedQueue(key, &queue, &router)
-        queue.jobs[key].standing = pace(
-            key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until)
+        queue.jobs[key].wait(
+            at: pace(key, of: provider, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority, until: until))
     }
 
     func nextRecipients(of key: JobKey, _ queue: borrowing MessageQueue) -> Int {
@@ -90,15 +91,14 @@ extension Lane {
         guard job.hasToken else { return }
         limits.giveBack(
             upstream: index, provider: job.provider, recipients: min(job.recipients.count, maximumRecipients), at: now)
-        job.hasToken = false
+        job.releaseToken()
     }
 
     /// Updates the counts for a job that has left the queues, and returns its reservation.
     mutating func dismiss(_ job: inout Job, _ limits: inout Limits, at now: Instant) {
         count(-1, of: job.provider)
         returnToken(of: &job, to: &limits, at: now)
-        job.place = .unplaced
-        job.standing = .none
+        job.leaveLane()
     }
 
     /// Whether the upstream's rate-limited backlog exceeds a minute. Mail that failed over to it could wait longer than an outage.

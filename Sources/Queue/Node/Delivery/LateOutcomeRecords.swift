@@ -50,8 +50,7 @@ extension Settlement {
         for (recipient, verdict) in verdicts {
             switch verdict {
             case .delivered(let reply):
-                record.results.append(
-                    .final(.delivered, recipient, reply, isReportedOn: isReportedOn))
+                record.results.append(.final(.delivered, recipient, reply, isReportedOn: isReportedOn))
             case .failed(let reply): record.results.append(.final(.failed, recipient, reply))
             default: break
             }
@@ -69,8 +68,7 @@ extension LateOutcome {
                 kind: FrameKind.outcome.rawValue, body: outcome, at: 0, content: .located),
             let result = record.results.first, result.recipient == recipient
         else { return nil }
-        let reply = Reply(
-            Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
+        let reply = Reply(Int(result.code), EnhancedCode(leading: Array(result.enhanced.utf8)), text: result.reply)
         switch result.status {
         case .delivered: return (record, .delivered(reply))
         case .failed: return (record, .failed(reply))

@@ -15,9 +15,9 @@ extension Node {
         let hasRecovered = outbound.recordSession(id, tls: tls, facts, &queue, &router, now)
         if let job = outbound.lanes[lane].takeReserved(id) {
             // If the job is routed again, no other may start on this connection meanwhile.
-            outbound.lanes[lane].sites.isPumping = true
+            outbound.lanes[lane].sites.beginPumping()
             assignJob(to: id, reserved: job)
-            outbound.lanes[lane].sites.isPumping = false
+            outbound.lanes[lane].sites.endPumping()
         } else if connection.probed != nil {
             outbound.close(id, &queue, &router, &turn)
         } else {

@@ -84,9 +84,8 @@ extension Node {
                 for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
                 mayDowngrade: queue.jobs[key].mayDowngrade)
             {
-                queue.jobs[key].lacking |=
-                    outbound.isLackFinal(for: key, at: lane, queue, router) ? .max : Router.Mask.only(lane)
-                queue.jobs[key].lack = lack
+                let isFinal = outbound.isLackFinal(for: key, at: lane, queue, router)
+                queue.jobs[key].recordLack(lack, at: isFinal ? .max : .only(lane))
                 outbound.leaveLane(key, lane, &queue, &router, now)
                 place(key)
                 continue
@@ -99,7 +98,7 @@ extension Node {
                 return outbound.reconnect(id, for: key, &queue, &router, &turn)
             }
             outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
-            queue.jobs[key].hasToken = false
+            queue.jobs[key].releaseToken()
             let sender = outbound.lanes[lane].replacesNullSender ? configuration.senderOfReports : nil
             return outbound.transact(key, on: id, reportSender: sender, &queue, &journals, &router, &turn)
         }
@@ -137,15 +136,11 @@ extension Node {
         let source = outbound.connections[id.key].source
         let lane = source.lane
         if let site = outbound.connections[id.key].direct?.site { outbound.lanes[lane].sites.touch(site) }
-        if outbound.connections[id.key].next?.id == result.id, let next = outbound.connections[id.key].next.take() {
+        if let next = outbound.connections[id.key].takeNext(result.id) {
             // The pipelined transaction was aborted before any of it was sent. The current one continues.
             return settle(next, source, results: result.recipients, isStale: result.staleConnection)
         }
-        guard outbound.connections[id.key].current?.id == result.id,
-            let current = outbound.connections[id.key].current.take()
-        else {
-            return
-        }
+        guard let current = outbound.connections[id.key].takeCurrent(result.id) else { return }
         let wasPipelined = outbound.connections[id.key].next?.isAhead == false
         let stranded = outbound.moveOn(
             from: current, on: id, isUsable: result.connectionUsable, mayIdle: state == .serving, &queue, &router, &turn

@@ -19,14 +19,11 @@ extension Node {
         let failure = (failed.first { $0.failure.cause == .spam } ?? failed[0]).failure
         let (key, lane) = (settlement.message, failure.upstream)
         let isChecked = queue.jobs[job].tried != 0
-        if failure.cause != .stall { queue.jobs[job].tried |= Router.Mask.only(lane) }
+        if failure.cause != .stall { queue.jobs[job].markTried(lane) }
         // If an operator's command is pending, `.failOver` just ends the job without counting the try (`continueOrEndJob`).
         let decision = queue[key].pendingCommand == nil ? decide(after: failure, job) : .failOver
-        queue.jobs[job].failures = (queue.jobs[job].failures ?? []) + [failure]
-        if failure.cause != .stall, !failed.allSatisfy(\.isPermanent) { queue.jobs[job].isRefusedPermanently = false }
-        // At the next upstream the job queues behind those already waiting.
-        queue.jobs[job].hasBegun = false
-        if decision == .failOver { queue.jobs[job].direct = nil }
+        queue.jobs[job].record(failure, isPermanent: failed.allSatisfy(\.isPermanent))
+        if decision == .failOver { queue.jobs[job].forgetHosts() }
         let isFiltered =
             failure.cause == .spam
             && router.monitor.deliversOtherMail(lane, to: queue.jobs[job].provider, at: now.instant)

@@ -15,11 +15,11 @@ extension Node {
     /// others are sent to the journal's replicas as late outcomes.
     mutating func orphanTransactions(of id: JournalID, _ epoch: UInt64) {
         for (ticket, settlement) in outbound.settling where queue[settlement.message].journal == id {
-            outbound.settling[ticket] = nil
+            outbound.resumeSettlement(ticket)
             sendLateOutcomes(settlement)
         }
         for key in journals.unfinished(in: id, queue) {
-            if let pending = queue[key].pendingCommand.take() {
+            if let pending = queue[key].endCommand() {
                 turn.emit(.commandAnswer(pending.ticket, .tryAgain))
             }
             if queue[key].jobs > 0 { outbound.endJobs(of: key, epoch, &queue, &router, &waits, &turn) }
@@ -97,7 +97,7 @@ extension Node {
             }
             waits.leaveParked([recipient], of: key, in: &queue, now)
             // Hold the recipient, so that no try begins while the header is read for a bounce.
-            queue[key].recipients[recipient].state = .held
+            queue[key].suspend(recipient)
             turn.log(.lateOutcome(queue[key].id, isUsed: true))
             var settlement = Settlement(
                 message: key, job: nil, attempt: record.attempt, upstream: record.upstream, remote: record.remote,

@@ -33,7 +33,7 @@ extension Node {
             let isInterrupted = settlement.verdicts.contains {
                 if case .stillWaiting = $0.verdict { true } else { false }
             }
-            if isInterrupted { queue[settlement.message].hasWarned = true }
+            if isInterrupted { queue[settlement.message].markWarned() }
         }
         guard settlement.needsNotice else { return write(settlement, original: []) }
         let content = queue.content(of: queue[settlement.message])
@@ -46,9 +46,9 @@ extension Node {
     }
 
     mutating func contentRead(_ ticket: Ticket, _ bytes: [UInt8]?) {
-        if let settlement = outbound.settling.removeValue(forKey: ticket) {
+        if let settlement = outbound.resumeSettlement(ticket) {
             writeBatch(of: settlement, original: bytes ?? [])
-        } else if let key = damage.reaccepting.removeValue(forKey: ticket) {
+        } else if let key = damage.endRead(ticket) {
             reaccept(key, bytes)
         }
     }
@@ -114,7 +114,7 @@ extension Node {
             chunk, of: settlement, wait: wait, uncertain: configuration.uncertain, &queue, now)
         if checks.wantsSample(at: now.instant) { checks.sampleSender(of: settlement, queue, router, outbound, now) }
         if outbound.hasFeedback { keepDelivered(&record, of: key) }
-        queue[key].uncommitted += 1
+        queue[key].countAppendedFrame()
         let journal = queue[key].journal
         var noticeKey: MessageKey?
         let end = journals.append(record, to: journal)
@@ -130,7 +130,7 @@ extension Node {
         let key = settlement.message
         guard let job = settlement.job else {
             // A settlement without a job may be an operator's `bounce`. Clear the pending command, which has blocked new tries.
-            queue[key].pendingCommand = nil
+            queue[key].endCommand()
             queue.scheduleAfterJob(key, at: now.instant)
             return
         }
@@ -142,16 +142,13 @@ extension Node {
             queue[key].undoTry(of: settlement.continuing, until: now.instant)
             return endJob(job)
         }
-        queue.jobs[job].recipients = settlement.continuing
-        queue.jobs[job].place = .unplaced
-        queue.jobs[job].queued = now.instant
+        queue.jobs[job].proceed(with: settlement.continuing, at: now.instant)
         place(job)
     }
 
     mutating func endJob(_ job: JobKey) {
         let key = queue.jobs[job].message
         waits.removeJob(job, &queue, now)
-        queue[key].jobs -= 1
         queue.scheduleAfterJob(key, at: now.instant)
         if queue[key].jobs == 0 { carryOutPending(key) }
     }
@@ -163,7 +160,7 @@ extension Node {
     ) {
         let mark = Activity.begin("delivery", of: record.message)
         defer { mark.end() }
-        queue[key].uncommitted -= 1
+        queue[key].countCommittedFrame()
         if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
             noteReclaimed(queue[key].journal)
         }

@@ -25,7 +25,7 @@ extension Node {
         guard let sender = queue[key].reversePath else { return nil }
         let entries = settlement.reportEntries(for: verdicts, queue[key], now)
         guard !entries.isEmpty else { return nil }
-        if entries.contains(where: { $0.cause == .delayed }) { queue[key].hasWarned = true }
+        if entries.contains(where: { $0.cause == .delayed }) { queue[key].markWarned() }
         guard mayReport(to: sender, on: queue[key].id) else { return nil }
         let route = settlement.job.flatMap { router.lifetime(route: queue.jobs[$0].route) }
         let id = MessageID(identifiers.next(at: now.wall))
@@ -42,7 +42,7 @@ extension Node {
         if let record = outbound.reports.compose(report, inheriting: queue[key].envelopeOptions, configuration, now) {
             return record
         }
-        statistics.counters.bouncesDropped += 1
+        statistics.count(\.bouncesDropped)
         turn.log(.bounceDropped(queue[key].id, reason: "its addresses are too long for a bounce"))
         return nil
     }
@@ -57,7 +57,7 @@ extension Node {
         let name = String(decoding: sender.localPart, as: UTF8.self)
         let client = ClientBook.Client.reported(name + "@" + sender.domainKey)
         guard clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
-        statistics.counters.bouncesDropped += 1
+        statistics.count(\.bouncesDropped)
         turn.log(
             .bounceDropped(message, reason: "bounces to \(sender) have reached the limit in delivery.bounces.rate"))
         return false

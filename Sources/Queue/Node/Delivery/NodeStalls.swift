@@ -37,7 +37,7 @@ extension Node {
         else { return }
         let reply = Reply(
             451, 4, 4, 2, "Baton got no reply \(current.isDotSent ? "to the final dot " : "")within \(wait.short)")
-        outbound.connections[id.key].current?.stall = reply
+        outbound.connections[id.key].recordStall(reply)
         if current.isDotSent {
             // The upstream may have accepted this message, so keep waiting. Later mail can go elsewhere.
             router.blame(
@@ -64,7 +64,7 @@ extension Node {
             guard outbound.hasAlternative(for: job, &queue, &router, &random, now),
                 outbound.withdraw(job, &queue, &router, now)
             else { continue }
-            (queue.jobs[job].hasBegun, queue.jobs[job].needsFreshConnection) = (false, false)
+            queue.jobs[job].startOver()
             place(job)
         }
     }

@@ -24,8 +24,7 @@ extension Node {
         // A transaction that was only queued behind another does not use up that retry.
         let isStale = isStale && (handed.isAhead || !queue.jobs[handed.job].hadStaleConnection)
         if isStale, !handed.isAhead {
-            queue.jobs[handed.job].hadStaleConnection = true
-            queue.jobs[handed.job].needsFreshConnection = true
+            queue.jobs[handed.job].requireFreshConnection()
         }
         var settlement = Settlement(
             message: key, job: handed.job, attempt: handed.attempt, upstream: outbound.lanes[lane].upstream.name,
@@ -154,7 +153,7 @@ extension Node {
 
         if judgement.objection == .spam || judgement.objection == .policy {
             // A retry stays with this upstream, like a greylisted one. By weight it could evade the verdict.
-            queue[key].recipients[Int(recipient)].greylisting = Greylisting(lane: lane, source: nil)
+            queue[key].setGreylisting(Greylisting(lane: lane, source: nil), of: Int(recipient))
         }
         found.add(judgement, reply, at: stage)
         // Denied access causes no bounce, so it does not count towards a bounce storm. Neither does mail that has already failed at
@@ -167,12 +166,9 @@ extension Node {
                 judgement.isRefusal
                 || judgement.action == .bounceUnlessStorm && found.contentVerdict == nil
                     && router.monitor.rejectedSenders[lane].lastSender != queue[key].senderKey
-            router.monitor.record(
-                .result(isUnexplained: reply.isPermanent && isSuspect), of: lane, at: now.instant)
+            router.monitor.record(.result(isUnexplained: reply.isPermanent && isSuspect), of: lane, at: now.instant)
         }
-        if judgement.beginsGrace, queue[key].recipients[Int(recipient)].accessRefused == nil {
-            queue[key].recipients[Int(recipient)].accessRefused = now.instant
-        }
+        if judgement.beginsGrace { queue[key].beginGrace(of: Int(recipient), at: now.instant) }
         let address = queue[key].recipients[Int(recipient)].address
         let isUnknownUser = meaning.replyClass == .badRecipient && stage != .mail
         switch judgement.action {

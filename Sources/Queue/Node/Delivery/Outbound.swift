@@ -10,11 +10,22 @@ struct Outbound: ~Copyable, Sendable {
     var connections = Slab<LaneConnection>()
     var transactions = Slab<TransactionState>()
     /// The settlements that wait for their message to be read from disk, so that a report can quote it.
-    var settling: [Ticket: Settlement] = [:]
+    private(set) var settling: [Ticket: Settlement] = [:]
     var reports = ReportComposer()
     var stalls = StallReview()
     /// Whether any upstream reports on the mail that it has accepted.
-    var hasFeedback = false
+    private(set) var hasFeedback: Bool
+    private let layout = AddressOnly()
+
+    init(_ upstreams: [Upstream]) {
+        lanes = Lanes(upstreams)
+        hasFeedback = upstreams.contains(where: \.isConfirmed)
+    }
+
+    mutating func reconfigure(_ upstreams: [Upstream]) {
+        hasFeedback = upstreams.contains(where: \.isConfirmed)
+        resetSites()
+    }
 
     /// Lets mail try its MX site at once, with a new lookup.
     mutating func resetSites() { for lane in lanes.indices { lanes[lane].sites.reset() } }
@@ -60,12 +71,15 @@ struct Outbound: ~Copyable, Sendable {
 
     /// Suspends a settlement until the part of the message that its report quotes has been read from the disk.
     mutating func readOriginal(for settlement: Settlement, _ queue: inout MessageQueue, _ turn: inout Turn) {
-        if let job = settlement.job { queue.jobs[job].place = .settling }
+        if let job = settlement.job { queue.jobs[job].move(to: .settling) }
         let ticket = turn.makeTicket()
         settling[ticket] = settlement
         let limit = settlement.quotedLimit(queue[settlement.message])
         turn.emit(.readContent(ticket, queue.content(of: queue[settlement.message]), limit: limit))
     }
+
+    @discardableResult
+    mutating func resumeSettlement(_ ticket: Ticket) -> Settlement? { settling.removeValue(forKey: ticket) }
 
     /// Applies some of a settlement's verdicts to their recipients, and returns the results for the outcome frame.
     func applyVerdicts(

@@ -11,8 +11,7 @@ extension Outbound {
         let lane = connections[id.key].lane
         var sizeLimit = capabilities.sizeLimit
         if let own = lanes[lane].upstream.maximumMessageSize?.bytes { sizeLimit = min(own, sizeLimit ?? own) }
-        let messageLimit = min(
-            lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
+        let messageLimit = min(lanes[lane].upstream.maximumMessagesPerConnection, capabilities.messageLimit ?? .max)
         if !connections[id.key].source.isDirect { lanes[lane].record(recipientLimit: capabilities.recipientLimit) }
         let localAddress = lanes[lane].sourceIndex(of: facts.source)
         update(id) {
@@ -41,8 +40,7 @@ extension Outbound {
         session.since = now.instant
         connections[id.key].direct = session
         connections[id.key].source.localAddress = lanes[lane].sourceIndex(of: session.source)
-        connections[id.key].messageLimit = min(
-            connections[id.key].messageLimit, messageLimit)
+        connections[id.key].messageLimit = min(connections[id.key].messageLimit, messageLimit)
         lanes[lane].sites.endOpening(id, to: session.site)
         lanes[lane].sites[health: session.site].connected(from: session.source)
         lanes[lane].sites.network.connected(to: session.hosts.site, for: session.domain)

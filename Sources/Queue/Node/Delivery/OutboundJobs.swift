@@ -83,7 +83,6 @@ extension Outbound {
             }
             waits.removeJob(job, &queue, turn.now)
         }
-        queue[key].jobs = 0
     }
 
     /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
@@ -95,7 +94,7 @@ extension Outbound {
             router.monitor.refusedSenders.contains(
                 queue[queue.jobs[key].message].senderKey, at: .upstream(lane), now.instant)
         else { return false }
-        queue.jobs[key].isRetry = true
+        queue.jobs[key].moveToRetries()
         enterLane(key, lane, &queue, &router, now)
         return true
     }
@@ -112,7 +111,7 @@ extension Outbound {
         for key: JobKey, withoutQuota: Router.Mask, isNullSender: Bool, _ queue: inout MessageQueue,
         _ router: inout Router
     ) -> RoutingRequest {
-        for lane in lanes.indices { router.ready[lane] = lanes[lane].countWaiting() }
+        for lane in lanes.indices { router.record(ready: lanes[lane].countWaiting(), at: lane) }
         var request = RoutingRequest(
             route: queue.jobs[key].route, mail: queue.mail(of: key), isNullSender: isNullSender)
         request.tried = queue.jobs[key].tried
@@ -142,7 +141,7 @@ extension Outbound {
         guard queue.jobs.contains(job), !queue.jobs[job].stalledAt.has(upstream: lane),
             hasAlternative(for: job, stalled: Router.Mask.only(lane), &queue, &router, &random, now)
         else { return false }
-        queue.jobs[job].stalledAt |= Router.Mask.only(lane)
+        queue.jobs[job].avoid(stalled: lane)
         return true
     }
 
@@ -157,8 +156,7 @@ extension Outbound {
                     || isTemporary
                         && !router.monitor.allowsFailover(to: lane, for: queue[key].senderKey, at: now.instant)
             else { continue }
-            queue.jobs[job].tried |= Router.Mask.only(lane)
-            queue.jobs[job].isRefusedPermanently = false
+            queue.jobs[job].skip(lane)
         }
     }
 }

@@ -18,8 +18,7 @@ extension Outbound {
         reportConnections(lane, &router, turn.now)
         let source = lanes[lane].sourceAddress(at: job.flatMap { queue.requiredSource(of: $0, lane) })
         if source != nil { connections[key].openedFor = job }
-        turn.emit(
-            .connect(ConnectionID(key), upstream: lanes[lane].upstream.name, target: target, source: source))
+        turn.emit(.connect(ConnectionID(key), upstream: lanes[lane].upstream.name, target: target, source: source))
         return ConnectionID(key)
     }
 
@@ -92,15 +91,14 @@ extension Outbound {
         }
         close(id, &queue, &router, &turn)
         let replacement = open(lane, job: key, queue, &router, &turn)
-        queue.jobs[key].standing = lanes[lane].reserve(replacement, for: key)
+        queue.jobs[key].wait(at: lanes[lane].reserve(replacement, for: key))
     }
 
     /// Counts this node's connections against the cluster's limit. Connections that hang because packets are dropped do not count:
     /// they would use up the limit and block the nodes that can reach the upstream.
     func reportConnections(_ lane: Int, _ router: inout Router, _ now: Now) {
         let areHanging = router.monitor.health[lane].failingStage == .connect && !hasRecentContact(lane, router, now)
-        router.limits.connectionsChanged(
-            upstream: lane, open: areHanging ? 0 : lanes[lane].pool.open, at: now.instant)
+        router.limits.connectionsChanged(upstream: lane, open: areHanging ? 0 : lanes[lane].pool.open, at: now.instant)
     }
 
     func nextDeadline(_ router: Router, _ now: Now) -> Instant? {

@@ -7,6 +7,10 @@ internal import SMTP
 
 /// The life of a transaction.
 extension Outbound {
+    /// The remainder of a split job is divided into jobs of at most this many transactions, because each later split copies all of
+    /// a job's remaining recipients.
+    private static let transactionsPerJob = 32
+
     mutating func transact(
         _ key: JobKey, on id: ConnectionID, reportSender: Address?, _ queue: inout MessageQueue,
         _ journals: inout JournalTable, _ router: inout Router, _ turn: inout Turn
@@ -18,10 +22,8 @@ extension Outbound {
         let transaction = transactions.insert(TransactionState(connection: id, journal: journal)).number
         let upstream = lanes[lane].upstream.name
         let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
-        queue.jobs[key].place = .running(id)
+        queue.jobs[key].begin(on: id)
         stalls.recordActivity(at: turn.now.instant)
-        queue.jobs[key].hasBegun = true
-        queue.jobs[key].needsFreshConnection = false
         if queue.jobs[key].isRetry { lanes[lane].beginRetry() }
         let handed = LaneConnection.Handed(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
@@ -49,10 +51,6 @@ extension Outbound {
         if turn.has(.dotWithoutAttempt) { turn.emit(.attemptCommitted(id, transaction: transaction)) }
     }
 
-    /// The remainder of a split job is divided into jobs of at most this many transactions, because each later split copies all of
-    /// a job's remaining recipients.
-    private static let transactionsPerJob = 32
-
     /// Splits the recipients beyond the upstream's limits for one transaction into new jobs at the head of the queue.
     private mutating func splitIfLong(
         _ key: JobKey, for id: ConnectionID, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
@@ -65,18 +63,18 @@ extension Outbound {
             at: now.instant)
         let chosen = Set(first)
         let rest = queue.jobs[key].recipients.filter { !chosen.contains($0) }
-        queue.jobs[key].recipients = first
+        queue.jobs[key].restrict(to: first)
         let size = limit * Self.transactionsPerJob
         for start in stride(from: 0, to: rest.count, by: size).reversed() {
             let part = queue.splitOff(Array(rest[start...].prefix(size)), from: key)
             let job = queue.jobs[part]
-            queue.jobs[part].place = .ready(upstream: lane)
+            queue.jobs[part].move(to: .ready(upstream: lane))
             lanes[lane].count(1, of: job.provider)
             if lanes[lane].isDirect {
                 enterSite(part, lane, atHead: true, &queue, &router, now)
             } else {
-                queue.jobs[part].standing = lanes[lane].enqueueFirst(
-                    part, priority: job.priority, isRetry: job.isRetry)
+                queue.jobs[part].wait(
+                    at: lanes[lane].enqueueFirst(part, priority: job.priority, isRetry: job.isRetry))
             }
         }
     }
@@ -190,7 +188,7 @@ extension Outbound {
         if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
             if let name = queue.jobs[handed.job].direct?.hosts.site {
                 let site = lanes[lane].sites.touch(.hosts(name))
-                lanes[lane].sites[health: site].refusedCount = results.count
+                lanes[lane].sites[health: site].recordTooManyRecipients(results.count)
             } else {
                 lanes[lane].recordTooManyRecipients(results.count)
             }
@@ -219,6 +217,16 @@ extension Outbound {
         }
         return (isBusy, hanging)
     }
+
+    /// Returns false if the transaction has ended.
+    mutating func commitAttempt(of transaction: UInt64, at now: Instant) -> Bool {
+        let key = SlabKey(number: transaction)
+        guard transactions.contains(key) else { return false }
+        transactions[key].committed = now
+        return true
+    }
+
+    mutating func recordProgress(on id: ConnectionID, at now: Instant) { update(id) { $0.lastProgress = now } }
 }
 
 extension SMTP.RecipientResult {

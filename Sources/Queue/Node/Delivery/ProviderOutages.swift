@@ -47,8 +47,7 @@ struct ProviderOutages: Sendable {
             if records.visibleRecord(Self.recordKey(name), at: now.wall) == nil {
                 surges.expire(Self.reviewedAtOnce, at: place, now.wall)
             } else {
-                addresses += surges.take(
-                    Self.reviewedAtOnce - addresses.count, at: place, until: now.wall)
+                addresses += surges.take(Self.reviewedAtOnce - addresses.count, at: place, until: now.wall)
             }
         }
         return addresses

@@ -7,6 +7,9 @@ internal import SMTP
 /// Mail does not wait at an upstream whose daily quota is exhausted: it takes another upstream, or is postponed.
 extension Outbound {
 
+    /// The most jobs per connection that may hold a reservation while they wait for a connection.
+    private static let grantedAhead = 2
+
     /// The upstreams of the job's route that it cannot use only because their daily quota is exhausted.
     func upstreamsWithoutQuota(for key: JobKey, isNullSender: Bool, _ queue: borrowing MessageQueue, _ router: Router)
         -> Router.Mask
@@ -60,9 +63,6 @@ extension Outbound {
         if takeBackForQuota(key, lane, &queue, &router, &waits, now) { return false }
         return lanes[lane].reserveOrPace(key, &queue, &router, now)
     }
-
-    /// The most jobs per connection that may hold a reservation while they wait for a connection.
-    private static let grantedAhead = 2
 
     /// Moves jobs whose limits have capacity again to the ready queues, but only as many as connections can take soon.
     mutating func releasePaced(

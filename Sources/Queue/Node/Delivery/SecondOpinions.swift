@@ -10,6 +10,9 @@ extension ClientBook {
     /// The cluster-wide limit on second opinions for one user or client address at one provider.
     private static let opinions = Rate(10, .messages, per: .hours(1))
 
+    /// When two upstreams have both rejected this many messages as spam, the sender's mail to that provider is held.
+    private static let spamToHold = 10.0
+
     /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
     mutating func confirmSpam(
         _ second: Failure, _ job: JobKey, _ queue: borrowing MessageQueue, _ router: Router, _ records: ClusterRecords,
@@ -33,8 +36,7 @@ extension ClientBook {
         if reserve(.opinions, of: .judged(sender), within: [Self.opinions], at: now.wall) == nil {
             return .failOver
         }
-        let confirmed = used(
-            .confirmations, of: .judged(sender), per: Self.opinions.period, at: now.wall)
+        let confirmed = used(.confirmations, of: .judged(sender), per: Self.opinions.period, at: now.wall)
         let asked = used(.opinions, of: .judged(sender), per: Self.opinions.period, at: now.wall)
         return confirmed >= asked ? .bounce : .retryLater
     }
@@ -59,9 +61,6 @@ extension ClientBook {
         return user.isEmpty
             ? .clientAt(queue[key].clientName, provider: place) : .userAt(user, provider: place)
     }
-
-    /// When two upstreams have both rejected this many messages as spam, the sender's mail to that provider is held.
-    private static let spamToHold = 10.0
 
     /// Returns the rule that holds the sender, if it has now sent too much spam.
     private mutating func countSpam(of sender: MailRule.Subject, _ reply: Reply, _ records: ClusterRecords, _ now: Now)

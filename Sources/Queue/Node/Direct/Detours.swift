@@ -41,7 +41,7 @@ extension Outbound {
         guard replies.hasRejections else { return [:] }
 
         for recipient in replies.greylisted {
-            queue[message].recipients[Int(recipient)].greylisting = Greylisting(lane: lane, source: source.localAddress)
+            queue[message].setGreylisting(Greylisting(lane: lane, source: source.localAddress), of: Int(recipient))
         }
         let all = lanes[lane].upstream.sourceAddresses
         let hasOtherSource = !router.monitor.sources[lane].unblocked(all, at: receiver, now.instant).isEmpty
@@ -51,7 +51,7 @@ extension Outbound {
         if mayDetour,
             let next = replies.detour(from: address, hasOtherSource: hasOtherSource, hasNextHost: hasNextHost, &actions)
         {
-            queue.jobs[key].direct = next
+            queue.jobs[key].plan(next)
         }
         return actions
     }
@@ -71,8 +71,7 @@ extension Outbound {
         guard isUsedUp, results.allSatisfy({ $0.reply == reply }), !queue.jobs[key].hadStaleConnection else {
             return false
         }
-        queue.jobs[key].hadStaleConnection = true
-        queue.jobs[key].needsFreshConnection = true
+        queue.jobs[key].requireFreshConnection()
         return true
     }
 }

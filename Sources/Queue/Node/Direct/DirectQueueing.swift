@@ -18,17 +18,18 @@ extension Outbound {
             let hosts = hosts ?? lanes[lane].sites.lookups.hosts(of: domain, at: now.instant)
         {
             let isTLSOptional = queue[queue.jobs[key].message].options.tls == .optional
-            queue.jobs[key].direct = DirectTry(
-                domain: domain, hosts: isTLSOptional ? hosts.withoutTLSPolicy : hosts,
-                validUntil: now.instant + Self.hostsValidity)
+            queue.jobs[key].plan(
+                DirectTry(
+                    domain: domain, hosts: isTLSOptional ? hosts.withoutTLSPolicy : hosts,
+                    validUntil: now.instant + Self.hostsValidity))
             // The lookup may have revealed the provider.
             lanes[lane].count(-1, of: queue.jobs[key].provider)
-            queue.jobs[key].provider = router.providers.provider(of: domain)
+            queue.jobs[key].learn(provider: router.providers.provider(of: domain))
             lanes[lane].count(1, of: queue.jobs[key].provider)
         }
         let job = queue.jobs[key]
         let name = job.direct.map { Sites.Name.hosts($0.hosts.site) } ?? .unresolved(domain: domain)
-        queue.jobs[key].standing = .site(lanes[lane].sites.append(key, job, to: name, atHead: atHead))
+        queue.jobs[key].wait(at: .site(lanes[lane].sites.append(key, job, to: name, atHead: atHead)))
     }
 
     /// The connection that has waited longest for its site, if another site or node needs its place.

@@ -13,6 +13,9 @@ struct SessionFailure {
 /// Opens direct connections, and learns from those that become ready or fail.
 extension Outbound {
 
+    /// A site that says "too many connections" may still be counting one that was just closed.
+    private static let concurrencyRetries = 3
+
     /// Opens a connection to a site, and reserves it for the job.
     mutating func openSession(
         for key: JobKey, _ mail: DirectTry, at site: SiteKey, _ lane: Int, from sources: [String],
@@ -32,7 +35,7 @@ extension Outbound {
             domain: mail.domain, hosts: mail.hosts, site: site, isAtNextHost: mail.isAtNextHost,
             since: turn.now.instant, source: sources[0])
         lanes[lane].sites.opened(id, to: site, at: turn.now.instant)
-        queue.jobs[key].standing = lanes[lane].reserve(id, for: key)
+        queue.jobs[key].wait(at: lanes[lane].reserve(id, for: key))
     }
 
     mutating func siteConnected(
@@ -49,13 +52,10 @@ extension Outbound {
             if queue.jobs[next].priority > queue.jobs[key].priority {
                 enterSite(key, lane, atHead: true, &queue, &router, now)
             } else {
-                queue.jobs[key].standing = lanes[lane].reserve(id, for: key)
+                queue.jobs[key].wait(at: lanes[lane].reserve(id, for: key))
             }
         }
     }
-
-    /// A site that says "too many connections" may still be counting one that was just closed.
-    private static let concurrencyRetries = 3
 
     /// Learns from the failure, and queues the connection's job again, or else returns how its try here ends.
     mutating func sessionFailed(
@@ -89,7 +89,7 @@ extension Outbound {
             lanes[lane].sites[health: site].failedAtNextHost(at: now.instant)
             return end(mayFailOver: true)
         }
-        if now.instant - session.since >= Sites.patience { lanes[lane].sites[health: site].isSlow = true }
+        if now.instant - session.since >= Sites.patience { lanes[lane].sites[health: site].markSlow() }
         let failures = lanes[lane].sites[health: site].backOff(
             source,
             SiteHealth.BackOff(
@@ -100,7 +100,7 @@ extension Outbound {
         }
         if cause == .greylisting {
             let greylisting = Greylisting(lane: lane, source: lanes[lane].sourceIndex(of: source))
-            for recipient in job.recipients { queue[job.message].recipients[Int(recipient)].greylisting = greylisting }
+            for recipient in job.recipients { queue[job.message].setGreylisting(greylisting, of: Int(recipient)) }
             return end(mayFailOver: false)
         }
         // Peers behind the same address may hold all connections, and can take the mail over.

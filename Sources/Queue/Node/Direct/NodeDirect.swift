@@ -32,7 +32,7 @@ extension Node {
     /// - Parameter allowed: How many connections this node may have; 0 while it may open none.
     mutating func pumpDirect(_ lane: Int, allowed: Int) {
         guard !outbound.lanes[lane].sites.isPumping else { return }
-        outbound.lanes[lane].sites.isPumping = true
+        outbound.lanes[lane].sites.beginPumping()
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
         if let next = outbound.lanes[lane].nextPaced(), next <= now.instant {
             outbound.lanes[lane].askLimits(at: now.instant)
@@ -46,7 +46,7 @@ extension Node {
             } else if let (id, deadline) = outbound.blockingConnection(lane, router, now), deadline <= now.instant,
                 let site = outbound.connections[id.key].direct?.site
             {
-                outbound.lanes[lane].sites[health: site].isSlow = true
+                outbound.lanes[lane].sites[health: site].markSlow()
                 outbound.close(id, &queue, &router, &turn)
             } else {
                 break
@@ -55,7 +55,7 @@ extension Node {
         while let domain = outbound.lanes[lane].sites.lookups.start() {
             turn.emit(.findHosts(upstream: outbound.lanes[lane].upstream.name, domain: domain))
         }
-        outbound.lanes[lane].sites.isPumping = false
+        outbound.lanes[lane].sites.endPumping()
     }
 
     /// Starts a site's jobs until one must wait. With `hasTurn`, the first of them goes ahead of other sites.
@@ -94,7 +94,7 @@ extension Node {
         }
         if mail.validUntil < now.instant, mail.detour == nil {
             dequeue()
-            queue.jobs[key].direct = nil
+            queue.jobs[key].forgetHosts()
             outbound.enterSite(key, lane, atHead: false, &queue, &router, now)
             return .removed
         }

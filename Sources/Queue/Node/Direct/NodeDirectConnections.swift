@@ -11,7 +11,7 @@ extension Node {
         else { return }
         let lane = connection.lane
         let job = outbound.lanes[lane].takeReserved(id)
-        outbound.connections[id.key].probed = nil
+        outbound.connections[id.key].endProbe()
         outbound.remove(id, &queue, &router, now)
         if var session = connection.direct, let job, let mail = queue.jobs[job].direct {
             session.source = failure.source ?? session.source

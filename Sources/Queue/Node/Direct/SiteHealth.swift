@@ -32,9 +32,9 @@ struct SiteHealth: Sendable {
     private var connectionLimits: [String: (count: Int, until: Instant)] = [:]
     private var nextHostFailed: Instant?
     /// The site has kept a connection waiting, and none has become ready since.
-    var isSlow = false
+    private(set) var isSlow = false
     /// The recipient count of the last transaction that the site rejected for having too many.
-    var refusedCount = Int.max
+    private(set) var refusedCount = Int.max
 
     var isOrdinary: Bool {
         backOffs.isEmpty && connectionLimits.isEmpty && nextHostFailed == nil && !isSlow && refusedCount == .max
@@ -114,4 +114,7 @@ struct SiteHealth: Sendable {
         let isExhausted = isDead && pauses.count { $0.cause != .throttling && $0.last >= queued } >= 2
         return (isExhausted ? [] : sound + doubtful, pauses.first { !$0.remote.isEmpty } ?? pauses.first)
     }
+
+    mutating func markSlow() { isSlow = true }
+    mutating func recordTooManyRecipients(_ count: Int) { refusedCount = count }
 }

@@ -41,7 +41,7 @@ struct Sites: Sendable {
     var lookups = HostLookups()
     var network = NetworkWatch()
     /// Set during `Node.pumpDirect`, which its own effects may call again.
-    var isPumping = false
+    private(set) var isPumping = false
     private(set) var jobCount = 0
     /// Counts opened connections, to rotate the source addresses.
     private(set) var opened = 0
@@ -206,4 +206,7 @@ struct Sites: Sendable {
         turns.endWait(of: key)
         if let site = sites.remove(key) { index[site.name] = nil }
     }
+
+    mutating func beginPumping() { isPumping = true }
+    mutating func endPumping() { isPumping = false }
 }

@@ -140,8 +140,7 @@ struct Egress: Sendable {
             guard upstreams.has(upstream: lane), let since = faultySince(lane, router),
                 now.instant - since >= Self.requestDelay
             else { return nil }
-            return EgressReport.Request(
-                upstream: router.upstreams[lane].name, domain: paths[lane]?.failedDomain ?? "")
+            return EgressReport.Request(upstream: router.upstreams[lane].name, domain: paths[lane]?.failedDomain ?? "")
         }
     }
 

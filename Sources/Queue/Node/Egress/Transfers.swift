@@ -171,7 +171,7 @@ struct Transfers: Sendable {
                 guard case .waiting(let due) = recipient.state, due > now.instant,
                     offer.retry.contains(recipient.upstream)
                 else { continue }
-                queue[key].recipients[position].state = .waiting(until: now.instant)
+                queue[key].wait(position, until: now.instant)
                 queue.schedule(key)
             }
         }

@@ -48,10 +48,7 @@ struct KeptMail: Sendable {
         _ position: Int, of key: MessageKey, in queue: inout MessageQueue, for period: Duration, since time: WallTime,
         at now: Instant
     ) {
-        assert(queue[key].recipients[position].keptSince == nil)
-        queue[key].recipients[position].keptSince = time
-        queue[key].recipients[position].lastDeferral = nil
-        queue[key].keptCount += 1
+        queue[key].keep(position, since: time)
         if queue[key].keptCount == 1 {
             bytes += queue[key].size
             recipients += queue[key].recipients.count
@@ -69,8 +66,7 @@ struct KeptMail: Sendable {
 
     mutating func stopKeeping(_ position: Int, of key: MessageKey, in queue: inout MessageQueue) {
         guard queue[key].recipients[position].keptSince != nil else { return }
-        queue[key].recipients[position].keptSince = nil
-        queue[key].keptCount -= 1
+        queue[key].stopKeeping(position)
         if queue[key].keptCount == 0 {
             bytes -= queue[key].size
             recipients -= queue[key].recipients.count
@@ -119,11 +115,9 @@ struct KeptMail: Sendable {
         _ isOnlyKept: Bool, _ key: MessageKey, _ queue: inout MessageQueue, _ journals: inout JournalTable
     ) {
         guard queue[key].isOnlyKept != isOnlyKept else { return }
-        queue[key].isOnlyKept = isOnlyKept
+        queue.setOnlyKept(isOnlyKept, key)
         countOnlyKept(isOnlyKept ? 1 : -1)
         journals.countKept(isOnlyKept ? 1 : -1, in: queue[key].journal)
-        let segment = queue[key].segment.take()
-        queue.segments.release(segment)
     }
 
     /// Applies a `discard`, `deferral` or `resend` frame to the index.
@@ -133,7 +127,7 @@ struct KeptMail: Sendable {
     ) {
         for position in queue[key].known(command.recipients) where queue[key].recipients[position].keptSince != nil {
             switch record {
-            case .deferral: queue[key].recipients[position].lastDeferral = .init(rawValue: command.reason) ?? .deferred
+            case .deferral: queue[key].recordDeferral(.init(rawValue: command.reason) ?? .deferred, ofKept: position)
             case .resend(_, let upstream):
                 stopKeeping(position, of: key, in: &queue)
                 setOnlyKept(false, key, &queue, &journals)
@@ -154,7 +148,7 @@ struct KeptMail: Sendable {
             reason: reason.truncated(toBytes: Node.commandTextLimit))
         let record = frame(command)
         apply(record, command, key, &queue, &journals, now)
-        queue[key].uncommitted += 1
+        queue[key].countAppendedFrame()
         journals.append(record, to: queue[key].journal, then: .kept(key, record, asker))
     }
 

@@ -20,7 +20,7 @@ extension Node {
         else { return }
         for index in outcome.results.indices where outcome.results[index].status == .delivered {
             let position = Int(outcome.results[index].recipient)
-            queue[key].recipients[position].upstream = outcome.upstream
+            queue[key].recordDelivery(of: position, by: outcome.upstream)
             guard router.hasOtherUpstream(for: position, of: key, queue, rules, now) else { continue }
             outcome.results[index].isKept = true
             keep(position, of: key, for: outcome.upstream, since: outcome.time)
@@ -80,7 +80,7 @@ extension Node {
                 kept.renew(entry, in: journal, for: period, at: now.wall)
                 continue
             }
-            if isPressed { statistics.counters.keptDropped += 1 }
+            if isPressed { statistics.count(\.keptDropped) }
             kept.append(
                 Record.discard, [entry.recipient], of: entry.key, reason: isPressed ? "no room" : "time limit", nil,
                 &queue, &journals, now)

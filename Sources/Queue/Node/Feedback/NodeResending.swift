@@ -165,10 +165,10 @@ extension Node {
     }
 
     mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ asker: Asker?) {
-        queue[key].uncommitted -= 1
+        queue[key].countCommittedFrame()
         if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
         if case .resend(let command, let upstream) = record {
-            statistics.counters.resent += UInt64(command.recipients.count)
+            statistics.count(\.resent, command.recipients.count)
             for position in command.recipients {
                 turn.log(.resent(command, to: queue[key].recipients[Int(position)].address, upstream: upstream))
             }

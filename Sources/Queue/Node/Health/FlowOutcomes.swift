@@ -50,7 +50,7 @@ extension RecentFlow {
     ) -> FlowCounts.Reason? {
         let isRecipientsFault = meaning.against == .recipient || meaning.against == .domain
         if result.status == .deferred, isRecipientsFault || result.smtpReply.hasRecipientStatus {
-            queue[key].recipients[Int(result.recipient)].delay = .recipient
+            queue[key].blameDelay(on: Int(result.recipient))
         }
         guard result.status == .failed || result.status == .expired || result.isHeld, !result.isSuppressed else {
             return nil

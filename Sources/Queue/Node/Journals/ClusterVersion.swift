@@ -15,6 +15,10 @@ struct ClusterVersion: Sendable {
     /// Since when all live nodes are known to have marked their disks.
     private var allMarkedSince: Instant?
 
+    static let versionsKey = "protocols"
+    private static let automaticKey = "may-finalize"
+    private static let newClusterKey = "new-cluster"
+
     init(_ gate: VersionGate) { self.gate = gate }
 
     func mayWrite(_ version: UInt32) -> Bool { gate.mayWrite(version) }
@@ -31,16 +35,10 @@ struct ClusterVersion: Sendable {
         return disks
     }
 
-    static let versionsKey = "protocols"
-
     private func announced(by peer: ReplicaID, _ cluster: ClusterNode) -> ClosedRange<UInt32>? {
         cluster.gossip.value(Self.versionsKey, of: peer)
             .flatMap { VersionGate.announced(String(decoding: $0, as: UTF8.self)) }
     }
-
-    private static let automaticKey = "may-finalize"
-
-    private static let newClusterKey = "new-cluster"
 
     func announce(_ cluster: inout ClusterNode) {
         cluster.describe(Self.newClusterKey, gate.isNewCluster ? [1] : [])

@@ -3,18 +3,29 @@ internal import Journal
 internal import Primitives
 internal import SMTP
 
+/// What is wrong with the journals on this disk, and the progress of salvaging them.
 struct Damage: Sendable {
     /// Descriptions of the damage, shown by `status`.
-    var reports: [String] = []
+    private var reports: [String] = []
     /// When a peer last showed that this node's disk had gone back to an earlier state.
-    var revertedAt: Instant?
+    private var revertedAt: Instant?
     /// The journals in which a read has failed since the process started.
-    var unreadable: Set<JournalID> = []
+    private var unreadable: Set<JournalID> = []
     /// The damaged journals whose messages are being moved. `reaccepting` has the messages whose content is being read.
-    var journals: [JournalID] = []
-    var reaccepting: [Ticket: MessageKey] = [:]
+    private(set) var journals: [JournalID] = []
+    private var reaccepting: [Ticket: MessageKey] = [:]
     /// The accept records of the messages that are still to be moved.
-    var accepts: [MessageID: AcceptRecord] = [:]
+    private var accepts: [MessageID: AcceptRecord] = [:]
+
+    mutating func report(_ description: String) { reports.append(description) }
+    mutating func recordRevert(at now: Instant) { revertedAt = now }
+
+    /// Returns true for a journal's first error.
+    mutating func recordReadError(in id: JournalID, _ reason: String) -> Bool {
+        guard unreadable.insert(id).inserted else { return false }
+        report("journal \(id): \(reason)")
+        return true
+    }
 
     func problems(at now: Instant) -> [Problem] {
         var problems: [Problem] = []
@@ -40,6 +51,13 @@ struct Damage: Sendable {
         return problems
     }
 
+    // MARK: Salvage
+
+    mutating func add(_ id: JournalID) { journals.append(id) }
+    mutating func keep(_ accept: AcceptRecord) { accepts[accept.id] = accept }
+    mutating func takeAccept(of id: MessageID) -> AcceptRecord? { accepts.removeValue(forKey: id) }
+    mutating func endRead(_ ticket: Ticket) -> MessageKey? { reaccepting.removeValue(forKey: ticket) }
+
     /// Begins to move the messages of damaged journals, once there is a journal to move them to.
     mutating func beginMoving(
         _ queue: borrowing MessageQueue, _ journals: inout JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
@@ -51,7 +69,7 @@ struct Damage: Sendable {
                 turn.emit(.readContent(ticket, queue.content(of: queue[key]), limit: .max))
             }
             // Clear the list, so that a later call does not read the messages again.
-            journals[id]?.messages = []
+            journals[id]?.forgetMessages()
             setAsideIfMoved(id, &journals, cluster, &turn)
         }
     }
@@ -65,7 +83,7 @@ struct Damage: Sendable {
         if let moved, let target = journals[moved.journal], target.applied < moved.end { return }
         // Messages that an earlier process moved count as committed only once their new journal has been taken over.
         if journals.values.contains(where: { awaitsTakeover($0, cluster) }) { return }
-        journals[id] = nil
+        journals.remove(id)
         self.journals.removeAll { $0 == id }
         turn.emit(.cluster(.disk(.setAside(id))))
     }
@@ -79,12 +97,10 @@ struct Damage: Sendable {
 
     mutating func reportLosses(in report: SalvageReport) {
         for message in report.unreadable {
-            reports.append(
-                "message \(message): part of its content is damaged; it remains in the damaged file")
+            reports.append("message \(message): part of its content is damaged; it remains in the damaged file")
         }
         for message in report.lost {
-            reports.append(
-                "message \(message): its accept record is damaged; it remains in the damaged file")
+            reports.append("message \(message): its accept record is damaged; it remains in the damaged file")
         }
     }
 }

@@ -11,7 +11,7 @@ struct DiskSpace: Sendable {
     /// Whether the disk has been measured since the process started.
     private(set) var isKnown = false
     /// Whether free space is below the minimum, or a write has failed for lack of space.
-    var isLow = false
+    private(set) var isLow = false
 
     mutating func measured(free: ByteCount, total: ByteCount) {
         (self.free, self.total, isKnown) = (free, total, true)
@@ -19,6 +19,11 @@ struct DiskSpace: Sendable {
 
     func isBelowMark(_ configuration: NodeConfiguration) -> Bool {
         configuration.isBelowMark(free: free, total: total)
+    }
+
+    mutating func setLow(_ isLow: Bool, _ turn: inout Turn) {
+        if isLow != self.isLow { turn.log(isLow ? .diskLow(free: free) : .diskOK) }
+        self.isLow = isLow
     }
 
     var problem: Problem? {

@@ -12,11 +12,11 @@ struct DiskWatch: Sendable {
     private static let fullMemory = Duration.seconds(3)
 
     /// The disk confirmed a write since the last sample.
-    var hasProgressed = false
+    private var hasProgressed = false
     /// The disk thread reported other activity since the last sample, as it does between the syncs of a slow operation.
-    var hasResponded = false
+    private var hasResponded = false
     /// When the disk was last reported full. Writes that wait for space do not make the disk count as slow or stalled.
-    var lastFull: Instant?
+    private var lastFull: Instant?
     /// How long writes have been pending without any of them completing.
     private(set) var waited = Duration.zero
     /// The part of `waited` that has passed since the disk thread last responded.
@@ -28,6 +28,10 @@ struct DiskWatch: Sendable {
     private var pendingAt: Instant?
     /// The latest `slowCount` long waits, oldest first.
     private var longWaits: [(length: Duration, end: Instant)] = []
+
+    mutating func recordWrite() { hasProgressed = true }
+    mutating func recordResponse() { hasResponded = true }
+    mutating func recordFullDisk(at now: Instant) { lastFull = now }
 
     /// The wait after which a disk counts as stalled. A busy disk can take seconds per sync, and replacing a file needs two.
     static func stallLimit(lease: Duration) -> Duration { max(.seconds(8), lease * 4) }

@@ -2,15 +2,33 @@ internal import Cluster
 internal import Journal
 internal import Primitives
 
+/// The progress of this node's drain.
 struct Draining: Sendable {
-    var haveSessionsEnded = false
+    private(set) var haveSessionsEnded = false
     /// Whether the drain's timeout has passed.
-    var isOverdue = false
+    private(set) var isOverdue = false
     /// The value of the cluster record by which an operator asks for a drain.
-    var record: [UInt8]?
+    private var record: [UInt8]?
     /// The number of messages handed over since the last tick.
-    var released = 0
+    private var released = 0
 
     /// Removing messages from the index takes time, so beyond this budget further journals wait for the next turn.
     var isPaused: Bool { released >= QueueReview.perTurn }
+
+    /// Returns false if the record has not changed.
+    mutating func follow(_ new: [UInt8]?) -> Bool { exchange(&record, with: new) != new }
+
+    mutating func endSessions() { haveSessionsEnded = true }
+    mutating func countReleased(_ messages: Int) { released += messages }
+    mutating func tick() { released = 0 }
+
+    mutating func timeOut() {
+        haveSessionsEnded = true
+        isOverdue = true
+    }
+
+    mutating func cancel() {
+        haveSessionsEnded = false
+        isOverdue = false
+    }
 }

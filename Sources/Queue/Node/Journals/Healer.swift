@@ -30,6 +30,10 @@ struct Healer: Sendable {
     /// With many journals and nothing to copy, healing pauses until this time.
     private var pausedUntil = Instant(nanoseconds: .min)
 
+    private static let mostConcurrentCopies = 128
+    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`healingRounds` of its journals at once.
+    private static let healingRounds = 16
+
     func isDue(at now: Instant) -> Bool { now >= pausedUntil }
 
     /// Returns the fraction of `cluster.healRate` to use, if it has changed.
@@ -89,11 +93,6 @@ struct Healer: Sendable {
         pass.copying.append(id)
         return .copy(to: next)
     }
-
-    private static let mostConcurrentCopies = 128
-
-    /// Copying even a small journal takes several heartbeats, so an owner copies up to 1/`healingRounds` of its journals at once.
-    private static let healingRounds = 16
 
     /// Whether another copy may start. Each copy has its own rate limit, so their total size is capped at 0.25 s of `healRate`.
     private func mayCopy(

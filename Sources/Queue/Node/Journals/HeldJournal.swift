@@ -64,15 +64,15 @@ struct HeldJournal: Sendable {
 
     let id: JournalID
     /// The index in `RecentAccepts` of the node that opened the journal.
-    var accepter = 0
+    private(set) var accepter = 0
     /// The offset up to which the journal's accepts are recorded in `RecentAccepts`.
-    var notedUpTo: UInt64 = 0
+    private(set) var notedUpTo: UInt64 = 0
     /// Whether this copy has the `retire` frame, which proves that all its accepts were committed.
-    var hasRetire = false
-    var role = Role.replica
+    private(set) var hasRetire = false
+    private(set) var role = Role.replica
     /// The epoch of the frames that this node appends, and the offset of the next one (after `unwritten`).
-    var epoch: UInt64 = 0
-    var end: UInt64 = 0
+    private(set) var epoch: UInt64 = 0
+    private(set) var end: UInt64 = 0
     /// The offset up to which this node has acted on commits as the owner (Raft's `lastApplied`). It is kept when
     /// ownership ends.
     var applied: UInt64 = 0
@@ -92,24 +92,24 @@ struct HeldJournal: Sendable {
     var usage = JournalUsage()
     var events = EventCollection()
     var producer = Producer()
-    var openStreams = 0
+    private(set) var openStreams = 0
     /// Whether the journal is closed to new mail from clients.
-    var isSealed = false
+    private(set) var isSealed = false
     /// The journal's messages in order of acceptance. Keys of finished ones are removed lazily.
     var messages: [MessageKey] = []
     var scan: Scan?
     /// Whether this node has completed the takeover and scheduled the journal's messages.
-    var isTakenOver = false
+    private(set) var isTakenOver = false
     /// When this node became the owner, and how the previous ownership ended.
-    var wonAt = Instant(nanoseconds: 0)
-    var predecessor = Predecessor.gone
+    private(set) var wonAt = Instant(nanoseconds: 0)
+    private(set) var predecessor = Predecessor.gone
     /// The name of the node that wrote the journal's last epoch.
-    var lastWriter = ""
+    private(set) var lastWriter = ""
     /// The messages whose submissions this node rejected when it lost the journal. They remain in this node's copy, but clients may
     /// have resubmitted them.
-    var refused: Set<MessageID> = []
+    private(set) var refused: Set<MessageID> = []
     /// The previous owner's name, kept until the first delivery after the takeover is logged.
-    var reclaimedFrom: String?
+    private(set) var reclaimedFrom: String?
 
     init(_ id: JournalID) { self.id = id }
 
@@ -145,5 +145,91 @@ struct HeldJournal: Sendable {
         let start: UInt64
         let accepts: [MessageKey]
         let hasClusterFrames: Bool
+    }
+
+    // MARK: What frames show
+
+    mutating func setAccepter(_ index: Int) { accepter = index }
+    mutating func recordAccepts(upTo end: UInt64) { notedUpTo = end }
+    mutating func recordWriter(_ node: String) { lastWriter = node }
+    mutating func seal() { isSealed = true }
+    mutating func retire() { hasRetire = true }
+    mutating func beginStream() { openStreams += 1 }
+
+    mutating func endStream() {
+        assert(openStreams > 0)
+        openStreams -= 1
+    }
+
+    // MARK: Ownership
+
+    mutating func own(epoch: UInt64, end: UInt64, after predecessor: Predecessor, at now: Instant) {
+        role = .owner
+        self.epoch = epoch
+        self.end = end
+        applied = 0
+        // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
+        events.resetBarrier()
+        wonAt = now
+        self.predecessor = predecessor
+    }
+
+    mutating func completeTakeover() {
+        isTakenOver = true
+        refused = []
+        usage.discardLooseBodies()
+    }
+
+    mutating func forgetPredecessor() { predecessor = .gone }
+    mutating func awaitFirstDelivery(takenFrom node: String) { reclaimedFrom = node }
+    mutating func recordFirstDelivery() { reclaimedFrom = nil }
+
+    /// Discards the frames that never reached the core. They exist on no disk.
+    mutating func discardUnwritten() {
+        end = takeUnwritten().start
+        unwritten = []
+    }
+
+    /// Removes the action of the oldest frame whose commit this node will not see.
+    mutating func abandonPending() -> Pending? {
+        _ = ends.popFirst()
+        return pending.popFirst()
+    }
+
+    mutating func recordRefusal(of message: MessageID) { refused.insert(message) }
+
+    mutating func disown() {
+        role = .replica
+        openStreams = 0
+        reclaimedFrom = nil
+    }
+
+    // MARK: Rebuilding the index
+
+    mutating func forgetMessages() { messages = [] }
+
+    mutating func forgetFrames() {
+        isSealed = false
+        hasRetire = false
+        isTakenOver = false
+        usage.restart()
+        answered.forgetFrames()
+    }
+
+    mutating func advanceScan(to offset: UInt64) { scan?.reached = offset }
+    mutating func applyAfterScan(_ frame: ScannedFrame) { scan?.later.append(frame) }
+    mutating func endScan() { scan = nil }
+
+    // MARK: Salvage
+
+    mutating func setAside() {
+        isSealed = true
+        role = .setAside(moved: nil)
+    }
+
+    /// One message has left this damaged journal.
+    mutating func recordMove(to target: MovedTo) {
+        unfinished -= 1
+        role = .setAside(moved: target)
     }
 }

@@ -19,7 +19,7 @@ extension JournalTable {
         of id: JournalID, _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
     ) {
         for key in indexed(in: id, queue) { forget(key, &queue, &waits, &kept, now) }
-        self[id]?.messages = []
+        self[id]?.forgetMessages()
     }
 
     mutating func forget(
@@ -66,7 +66,7 @@ extension JournalTable {
         _ queue: inout MessageQueue, _ waits: inout Waits, _ kept: inout KeptMail, _ now: Now
     ) {
         guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
-        if command.removal != nil { queue.cancelled.append(key) }
+        if command.removal != nil { queue.recordCancellation(of: key) }
         queue[key].fold(command, verb, upstream: upstream, now)
         forgetIfFinished(key, &queue, &waits, &kept, now)
     }

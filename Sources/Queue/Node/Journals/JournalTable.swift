@@ -13,18 +13,19 @@ struct JournalTable: Sendable {
     private var held = Slab<HeldJournal>()
 
     /// The journal that takes new mail.
-    var current: JournalID?
+    private(set) var current: JournalID?
     /// Whether a majority of the current journal's replicas last reported enough disk space.
-    var hasRoom = true
+    private(set) var hasRoom = true
     /// The next journal for new mail, which is opened in advance, and when it was opened.
     private(set) var upcoming: JournalID?
     private(set) var openedAt = Instant(nanoseconds: 0)
     /// The journals with frames not yet passed to `ClusterNode`. `hasWritten` says whether any frames were passed in this turn.
     private(set) var unwritten: [JournalID] = []
-    var hasWritten = false
+    private(set) var hasWritten = false
     private var lastScan: UInt64 = 0
     /// The journals whose producers are paused. Every try checks this, and it is nearly always empty.
     private var paused: Set<JournalID> = []
+    private let layout = AddressOnly()
 
     var values: [HeldJournal] { keys.map { held[$0] } }
 
@@ -82,6 +83,22 @@ struct JournalTable: Sendable {
 
     func contains(_ id: JournalID) -> Bool { index(id) != nil }
 
+    /// Does nothing if the journal is held already.
+    mutating func add(_ id: JournalID) { if !contains(id) { self[id] = HeldJournal(id) } }
+
+    mutating func remove(_ id: JournalID) { self[id] = nil }
+
+    mutating func disown(_ id: JournalID) {
+        self[id]?.disown()
+        if upcoming == id { upcoming = nil }
+        guard current == id else { return }
+        current = nil
+        hasRoom = true
+    }
+
+    mutating func recordWrite() { hasWritten = true }
+    mutating func endTurn() { hasWritten = false }
+
     // MARK: The journal for new mail
 
     mutating func opened(_ id: JournalID, at now: Instant) {
@@ -114,7 +131,7 @@ struct JournalTable: Sendable {
 
     mutating func setCursor(_ cursor: CursorRecord, of id: JournalID) {
         let key = key(id)
-        (held[key].producer.cursor, held[key].producer.isUsed) = (cursor, true)
+        held[key].producer.advance(to: cursor)
         if cursor.isPaused { paused.insert(id) } else { paused.remove(id) }
     }
 
@@ -273,7 +290,7 @@ struct JournalTable: Sendable {
     /// Marks the accept ending at `end` as seen. Returns the accepting node's index in `RecentAccepts`; nil if already seen.
     mutating func noteAccept(endingAt end: UInt64, in id: JournalID) -> Int? {
         guard let index = index(id), end > held[keys[index]].notedUpTo else { return nil }
-        held[keys[index]].notedUpTo = end
+        held[keys[index]].recordAccepts(upTo: end)
         return held[keys[index]].accepter
     }
 

@@ -28,7 +28,7 @@ extension Node {
         case .died(let peer): died(peer)
         case .reverted(let witness):
             cluster.dateRevert(now.wall)
-            damage.revertedAt = now.instant
+            damage.recordRevert(at: now.instant)
             turn.log(.diskReverted(witness: witness))
         case .asked(let peer, let ask): turn.emit(.asked(peer, ask))
         case .answered(let peer, let answer): turn.emit(.answered(peer, answer))
@@ -43,24 +43,17 @@ extension Node {
         defer { turn.exchange(&effects) }
         outbound.reports.endTurn()
         run(.flush)
-        journals.hasWritten = false
+        journals.endTurn()
     }
 
     // MARK: Owning
 
     private mutating func won(_ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor) {
-        if !journals.contains(id) { journals[id] = HeldJournal(id) }
+        journals.add(id)
         guard let replica = cluster.journals[id] else { return }
-        journals[id]?.role = .owner
-        journals[id]?.epoch = epoch
-        journals[id]?.end = replica.copy.end
-        journals[id]?.applied = 0
-        // Reset an earlier epoch's collection barrier: it does not cover the messages that finished under other owners since.
-        journals[id]?.events.resetBarrier()
-        journals[id]?.wonAt = turn.now.instant
-        journals[id]?.predecessor = predecessor
+        journals[id]?.own(epoch: epoch, end: replica.copy.end, after: predecessor, at: turn.now.instant)
         if replica.copy.isEmpty {
-            journals[id]?.accepter = duplicates.accepts.number(of: configuration.replica)
+            journals[id]?.setAccepter(duplicates.accepts.number(of: configuration.replica))
             let open = OpenRecord(
                 cluster: configuration.cluster, origin: configuration.replica, replicas: replica.replicas,
                 time: now.wall)
@@ -69,7 +62,7 @@ extension Node {
             // Only the first owner's commits answered clients.
             if replica.copy.lastEpoch == 1 { journals[id]?.answered.observe(upTo: replica.settled) }
             // A takeover seals the journal.
-            journals[id]?.isSealed = true
+            journals[id]?.seal()
             if let set = replica.owner?.replicas, set != replica.replicas {
                 appendForCore(.replicas(set), to: id)
             }
@@ -93,21 +86,11 @@ extension Node {
             duplicates.accepts.doubt(configuration.replica)
             if reason != .released { duplicates.reportLastAccepts(in: id, cluster, &turn) }
         }
-        // Discard the frames that never reached the core. They exist on no disk.
-        if let unwritten = journals.takeUnwritten(of: id) { journals[id]?.end = unwritten.start }
-        journals[id]?.unwritten = []
+        journals[id]?.discardUnwritten()
         for stream in arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
-        while let pending = journals[id]?.pending.popFirst() { void(pending, in: id, epoch) }
-        _ = journals[id]?.ends.drain()
+        while let pending = journals[id]?.abandonPending() { void(pending, in: id, epoch) }
         orphanTransactions(of: id, epoch)
-        journals[id]?.role = .replica
-        journals[id]?.openStreams = 0
-        journals[id]?.reclaimedFrom = nil
-        if journals.current == id {
-            journals.current = nil
-            journals.checkReplicaSpace(cluster)
-        }
-        if journals.upcoming == id { journals.dropUpcoming() }
+        journals.disown(id)
         if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
         moveOn()
     }
@@ -116,12 +99,12 @@ extension Node {
     private mutating func void(_ pending: Pending, in id: JournalID, _ epoch: UInt64) {
         switch pending {
         case .accepted(let key, _, _):
-            guard queue.contains(key), let ticket = queue[key].ticket.take() else { return }
+            guard queue.contains(key), let ticket = queue[key].takeTicket() else { return }
             if has(.acceptWhenLost) { return turn.emit(.answer(ticket, .queued(queue[key].id))) }
             let reply = Reply(451, 4, 3, 2, "The message could not be stored on enough cluster nodes, send it again")
             turn.emit(.answer(ticket, .refused(reply)))
             let message = queue[key].id
-            journals[id]?.refused.insert(message)
+            journals[id]?.recordRefusal(of: message)
         case .outcome(_, let record, _, _, let asker):
             sendLateOutcomes(record, in: id, epoch)
             if let asker { turn.emit(.commandAnswer(asker.ticket, .undecided)) }
@@ -136,7 +119,7 @@ extension Node {
         journals.forgetMessages(of: id, &queue, &waits, &kept, now)
         // A copy without the `retire` frame may have had accepts that were never committed.
         if journals[id]?.hasRetire == false { duplicates.accepts.cut(id, to: 0) }
-        journals[id] = nil
+        journals.remove(id)
         transfers.forget(id)
         duplicates.suspects.removeTwins(in: id)
         turn.log(.retired(id))
@@ -148,11 +131,11 @@ extension Node {
         if peers.recordDeath(of: peer) { turn.log(.peerDown(peer, isProved: true)) }
         // A dead process sends no late outcomes, so stop waiting for them.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
-            journals[id]?.predecessor = .gone
+            journals[id]?.forgetPredecessor()
             guard cluster.isActive(id) else { continue }
             for key in journals.unfinished(in: id, queue) where queue.contains(key) && queue.hasOpenAttempt(key) {
                 for position in queue.undecided(key) {
-                    queue[key].recipients[position].state = .waiting(until: now.instant)
+                    queue[key].wait(position, until: now.instant)
                 }
                 if state == .serving { beginTry(key) }
             }

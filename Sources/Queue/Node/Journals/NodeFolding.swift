@@ -48,25 +48,25 @@ extension Node {
             }
         case .takeover(let takeover):
             transfers.recordTakeover(of: id, from: journals[id]?.lastWriter ?? "", at: now.instant)
-            journals[id]?.lastWriter = takeover.owner.node
+            journals[id]?.recordWriter(takeover.owner.node)
             journals[id]?.usage.discardLooseBodies()
             // A takeover seals the journal.
-            journals[id]?.isSealed = true
+            journals[id]?.seal()
             for key in journals.unfinished(in: id, queue) where queue.hasOpenAttempt(key) {
-                queue[key].isUncertain = !has(.uncertainUnlisted)
+                if !has(.uncertainUnlisted) { queue[key].markUncertain() }
             }
-        case .seal: journals[id]?.isSealed = true
+        case .seal: journals[id]?.seal()
         case .open(let open):
             transfers.resetTurnover(of: id)
-            journals[id]?.lastWriter = open.origin.node
-            journals[id]?.accepter = duplicates.accepts.number(of: open.origin)
+            journals[id]?.recordWriter(open.origin.node)
+            journals[id]?.setAccepter(duplicates.accepts.number(of: open.origin))
         case .redirect(let command, let upstream):
             journals.fold(command, .redirect, in: id, upstream: upstream, &queue, &waits, &kept, now)
         case .discard(let command), .deferral(let command), .resend(let command, _):
             guard let key = queue.key(of: command.message), queue[key].journal == id else { return }
             kept.apply(frame.record, command, key, &queue, &journals, now)
             journals.forgetIfFinished(key, &queue, &waits, &kept, now)
-        case .retire: journals[id]?.hasRetire = true
+        case .retire: journals[id]?.retire()
         case .checkpoint(let retained):
             journals.fold(checkpoint: frame, retained: retained, of: id, &queue, &waits, &kept, turn)
         case .cursor(let cursor): journals.setCursor(cursor, of: id)
@@ -85,19 +85,17 @@ extension Node {
         // A second accept of an id can only be a copy that was moved out of a damaged journal.
         if let known = queue.key(of: accept.id) { journals.forget(known, &queue, &waits, &kept, now) }
         var message = Message(accept, in: id, runs: accept.content.runs, frame: frame, at: now)
-        message.isCommitted = true
-        if accept.isUncertain {
-            // It is unknown whether `delivery.uncertain` was applied before the process ended, so apply it again.
-            for position in message.recipients.indices { message.recipients[position].openAttempt = 1 }
-        }
+        message.markCommitted()
+        // It is unknown whether `delivery.uncertain` was applied before the process ended, so apply it again.
+        if accept.isUncertain { message.reopenAttempts() }
         _ = insert(message, accept)
     }
 
     private mutating func fold(_ outcome: OutcomeRecord, of key: MessageKey) {
-        for result in outcome.results where Int(result.recipient) < queue[key].recipients.count {
+        for var result in outcome.results where Int(result.recipient) < queue[key].recipients.count {
             let position = Int(result.recipient)
+            if has(.triesForgotten) { result.tries = 0 }
             queue[key].fold(result, from: outcome.upstream)
-            if has(.triesForgotten) { queue[key].recipients[position].tries = 0 }
             switch result.status {
             case .delivered:
                 recallDelivery(to: queue[key].recipients.read(position) { $0.address }.bytes, at: outcome.time)
@@ -109,7 +107,7 @@ extension Node {
             }
         }
         if outcome.notice != nil, outcome.results.contains(where: { $0.status == .deferred || $0.status == .notSent }) {
-            queue[key].hasWarned = true
+            queue[key].markWarned()
         }
         journals.forgetIfFinished(key, &queue, &waits, &kept, now)
     }

@@ -9,7 +9,7 @@ internal import Primitives
 /// because an owner's index includes its tries in progress and its uncommitted frames.
 extension Node {
     mutating func replicated(_ id: JournalID, _ bytes: [UInt8], _ frames: [FrameSummary]) {
-        if !journals.contains(id) { journals[id] = HeldJournal(id) }
+        journals.add(id)
         var range = 0..<0
         for frame in frames {
             range = range.upperBound..<range.upperBound + frame.storedLength
@@ -19,7 +19,7 @@ extension Node {
                 return
             }
             if journals.isScanned(id) {
-                journals[id]?.scan?.later.append(scanned)
+                journals[id]?.applyAfterScan(scanned)
             } else {
                 fold(scanned, of: id)
             }
@@ -36,12 +36,8 @@ extension Node {
         journals.forgetMessages(of: id, &queue, &waits, &kept, now)
         duplicates.forgetAccepts(of: id, beyond: end, &journals)
         guard cluster.journals[id] != nil else { return }
-        if !journals.contains(id) { journals[id] = HeldJournal(id) }
-        journals[id]?.isSealed = false
-        journals[id]?.hasRetire = false
-        journals[id]?.isTakenOver = false
-        journals[id]?.usage.restart()
-        journals[id]?.answered.forgetFrames()
+        journals.add(id)
+        journals[id]?.forgetFrames()
         duplicates.suspects.removeTwins(in: id)
         journals.forgetCursor(of: id)
         turn.emit(.cluster(.disk(.scan(id, scan: journals.beginScan(of: id, upTo: end), upTo: end))))
@@ -51,18 +47,17 @@ extension Node {
         guard journals[id]?.scan?.number == number else { return }
         for frame in frames {
             fold(frame, of: id)
-            journals[id]?.scan?.reached = frame.end
+            journals[id]?.advanceScan(to: frame.end)
         }
         guard isLast, let scan = journals[id]?.scan else { return }
         guard scan.reached == scan.end else {
             turn.emit(
                 .cluster(
-                    .stop(
-                        "journal \(id): only \(scan.reached) of \(scan.end) bytes on disk are readable"))
+                    .stop("journal \(id): only \(scan.reached) of \(scan.end) bytes on disk are readable"))
             )
             return
         }
-        journals[id]?.scan = nil
+        journals[id]?.endScan()
         for frame in scan.later { fold(frame, of: id) }
         // The takeover may have been committed during the scan.
         if cluster.isActive(id) { tookOver(id) }

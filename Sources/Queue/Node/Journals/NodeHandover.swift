@@ -6,8 +6,7 @@ internal import Primitives
 extension Node {
     /// Starts or cancels an operator's drain. A node that accepts mail goes on serving until its clients have left.
     mutating func followDrain(record: [UInt8]?) {
-        guard record != draining.record else { return }
-        draining.record = record
+        guard draining.follow(record) else { return }
         if let record {
             guard state == .serving, journals.current != nil else { return drain() }
             turn.emit(.drainRequested(record))
@@ -39,7 +38,7 @@ extension Node {
     /// Called when no client is still sending a message, so that the journal for new mail may be released too.
     mutating func sessionsEnded() {
         guard state == .draining else { return }
-        draining.haveSessionsEnded = true
+        draining.endSessions()
         handOver()
     }
 
@@ -47,16 +46,14 @@ extension Node {
     /// still unanswered, the next owner waits for a late outcome.
     mutating func drainTimedOut() {
         guard state == .draining else { return }
-        draining.isOverdue = true
-        draining.haveSessionsEnded = true
+        draining.timeOut()
         outbound.interruptBeforeDot(&turn)
         handOver()
     }
 
     mutating func resume() {
         guard state == .draining || state == .drained else { return }
-        draining.haveSessionsEnded = false
-        draining.isOverdue = false
+        draining.cancel()
         turn.emit(.admitSessions)
         serveAgain()
     }
@@ -87,7 +84,7 @@ extension Node {
                 journals.appendAnswered(upTo: held.answered.end, to: id, versions)
                 guard journals[id]?.pending.isEmpty == true else { continue }
             }
-            draining.released += held.retained
+            draining.countReleased(held.retained)
             run(.release(id))
         }
         guard state == .draining, draining.haveSessionsEnded, journals.values.allSatisfy({ !$0.isOwned }) else {

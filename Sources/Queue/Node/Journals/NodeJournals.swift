@@ -76,10 +76,8 @@ extension Node {
     mutating func writeAppended() {
         while let id = journals.popUnwritten() {
             guard let new = journals.takeUnwritten(of: id), !new.bytes.isEmpty else { continue }
-            let accepted = new.accepts.filter { queue.contains($0) }
-            let segment = queue.segments.add(new.bytes, at: new.start, messages: accepted.count, now: now.instant)
-            for key in accepted { queue[key].segment = segment }
-            journals.hasWritten = true
+            queue.cache(new.bytes, at: new.start, for: new.accepts, now.instant)
+            journals.recordWrite()
             carryOut(cluster.handle(.append(id, new.bytes, hasClusterFrames: new.hasClusterFrames), at: now.instant))
         }
     }
@@ -101,8 +99,7 @@ extension Node {
         case .accepted(let key, let since, let note): acceptCommitted(key, since: since, note)
         case .piece(let stream, let bytes): turn.emit(.streamDurable(stream, bytes: bytes))
         case .attempt(let connection, let transaction):
-            guard outbound.transactions.contains(SlabKey(number: transaction)) else { return }
-            outbound.transactions[SlabKey(number: transaction)].committed = now.instant
+            guard outbound.commitAttempt(of: transaction, at: now.instant) else { return }
             turn.emit(.attemptCommitted(connection, transaction: transaction))
         case .outcome(let key, let record, let facts, let notice, let ticket):
             outcomeCommitted(key, record, facts, notice: notice, ticket)
@@ -110,7 +107,7 @@ extension Node {
             commandCommitted(key, verb, record, ticket)
         case .kept(let key, let record, let asker): keptCommitted(key, record, asker)
         case .cursor(let ticket):
-            journals[id]?.producer.uncommitted -= 1
+            journals[id]?.producer.endRequest()
             turn.emit(.recorded(ticket, refused: nil))
         case .nothing: break
         }
@@ -151,7 +148,7 @@ extension Node {
             journal.openStreams == 0,
             cluster.isActive(id)
         else { return }
-        journals[id]?.isSealed = true
+        journals[id]?.seal()
         appendForCore(.seal, to: id)
     }
 
@@ -162,21 +159,20 @@ extension Node {
             return
         }
         appendForCore(.retire, to: id)
-        journals[id]?.hasRetire = true
+        journals[id]?.retire()
     }
 
     // MARK: Disk space
 
     mutating func diskMeasured(free: ByteCount, total: ByteCount) {
-        diskWatch.hasResponded = true
+        diskWatch.recordResponse()
         diskSpace.measured(free: free, total: total)
         setDiskLow(diskSpace.isBelowMark(configuration))
         if diskSpace.isLow { removeCancelled() } else { moveOn() }
     }
 
     mutating func setDiskLow(_ isLow: Bool) {
-        if isLow != diskSpace.isLow { turn.log(isLow ? .diskLow(free: diskSpace.free) : .diskOK) }
-        diskSpace.isLow = isLow
+        diskSpace.setLow(isLow, &turn)
         describeSelf()
     }
 

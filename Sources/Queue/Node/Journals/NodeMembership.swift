@@ -42,8 +42,7 @@ extension Node {
     mutating func giveUp(_ ticket: Ticket, _ disks: [ReplicaID]) {
         let live = cluster.live(at: now.instant)
         if let alive = disks.first(where: live.contains) {
-            return turn.emit(
-                .recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
+            return turn.emit(.recorded(ticket, refused: "\(alive.node) is still running, so its copies are not lost"))
         }
         let writes = disks.map { RecordWrite(key: RecordKey.forgotten($0), value: Node.givenUp) }
         record(ticket, writes, by: "", ignoringDeadNodes: true)

@@ -18,19 +18,14 @@ extension Node {
     /// Registers a journal and its promise, before its frames are passed in. A promise may exist without frames.
     package mutating func recover(journal id: JournalID, promise: Promise?, isMarkedDamaged: Bool, at now: Now) {
         turn.advance(to: now)
-        recovery.journals[id] = Recovery.Found(promise: promise)
-        recovery.journals[id]?.copy.isWhole = !isMarkedDamaged
-        journals[id] = HeldJournal(id)
+        recovery.add(id, promise: promise, isWhole: !isMarkedDamaged)
+        journals.add(id)
         identifiers.raise(to: id.ulid)
     }
 
     /// Applies one frame. Frames after damage are skipped here, and read again by `recovered`.
     package mutating func recover(frame: ScannedFrame, of id: JournalID) {
-        guard let found = recovery.journals[id] else { return }
-        guard frame.offset == found.copy.end else { return }
-        recovery.journals[id]?.copy.append(frame)
-        if case .retire = frame.record { recovery.journals[id]?.isRetired = true }
-        fold(frame, of: id)
+        if recovery.append(frame, to: id) { fold(frame, of: id) }
     }
 
     /// Completes a journal's recovery after its file was read, and returns the repair that the file needs.
@@ -51,14 +46,10 @@ extension Node {
         turn.advance(to: time)
         turn.exchange(&effects)
         defer { turn.exchange(&effects) }
-        recovery.isOver = true
-        for effect in recovery.effects { turn.emit(effect) }
-        recovery.effects = []
-        for (id, found) in recovery.journals.sorted(by: { $0.key < $1.key }) {
+        for (id, found) in recovery.finish(&turn) {
             if found.isTorn, !found.isRetired {
-                journals[id]?.isSealed = true
-                journals[id]?.role = .setAside(moved: nil)
-                damage.journals.append(id)
+                journals[id]?.setAside()
+                damage.add(id)
             } else {
                 // A retired journal has no unfinished messages, even if damage hides their outcomes.
                 if found.isRetired { journals.forgetMessages(of: id, &queue, &waits, &kept, now) }
@@ -71,7 +62,6 @@ extension Node {
                 }
             }
         }
-        recovery.journals = [:]
         // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
         duplicates.accepts.doubtAll()
         state = .serving
@@ -86,18 +76,16 @@ extension Node {
     /// uncertain ones.
     mutating func tookOver(_ id: JournalID) {
         guard let held = journals[id], held.scan == nil, !held.isTakenOver else { return }
-        journals[id]?.isTakenOver = true
-        journals[id]?.refused = []
-        journals[id]?.usage.discardLooseBodies()
+        journals[id]?.completeTakeover()
         let keys = journals.unfinished(in: id, queue)
-        if journals.hasProducer(id) { journals[id]?.producer.window = keys }
+        if journals.hasProducer(id) { journals[id]?.producer.track(only: keys) }
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
         let unanswered = markUnanswered(among: keys, in: id)
         takenOver(id, keys.count, uncertain: Set(uncertain + unanswered).count)
         duplicates.confirmAccepts(in: id, cluster, &turn)
         for key in uncertain {
             markOpenAttempts(of: key)
-            queue[key].isUncertain = !has(.uncertainUnlisted)
+            if !has(.uncertainUnlisted) { queue[key].markUncertain() }
         }
         // Apply late outcomes to all messages, including those that a former owner has held as uncertain.
         for key in keys where queue.contains(key) { useLateOutcomes(key) }
@@ -105,7 +93,7 @@ extension Node {
             // The former owner's process is alive, and may still send late outcomes.
             for key in uncertain where queue.contains(key) {
                 for position in queue.undecided(key) {
-                    queue[key].recipients[position].state = .waiting(until: now.instant + Node.lateOutcomeTimeout)
+                    queue[key].wait(position, until: now.instant + Node.lateOutcomeTimeout)
                 }
             }
         }
@@ -133,14 +121,14 @@ extension Node {
 
     private mutating func takenOver(_ id: JournalID, _ count: Int, uncertain: Int) {
         guard let held = journals[id] else { return }
-        statistics.counters.takeovers += 1
+        statistics.count(\.takeovers)
         let from = held.lastWriter
         transfers.recordTakeover(of: id, from: from, at: now.instant)
-        journals[id]?.lastWriter = configuration.replica.node
+        journals[id]?.recordWriter(configuration.replica.node)
         let took = now.instant - held.wonAt
         turn.log(.takeover(id, epoch: held.epoch, from: from, messages: count, uncertain: uncertain, took: took))
         guard from != configuration.replica.node else { return }
-        journals[id]?.reclaimedFrom = from
+        journals[id]?.awaitFirstDelivery(takenFrom: from)
         statistics.add(
             NodeStatus.Takeover(
                 journal: id, epoch: held.epoch, from: from, at: now.wall, messages: count, uncertain: uncertain))
@@ -149,7 +137,7 @@ extension Node {
     /// Logs the first delivery after a takeover, which ends the outage from a user's point of view.
     mutating func noteReclaimed(_ id: JournalID) {
         guard let held = journals[id] else { return }
-        journals[id]?.reclaimedFrom = nil
+        journals[id]?.recordFirstDelivery()
         transfers.resetTurnover(of: id)
         let after = now.instant - held.wonAt
         turn.log(.reclaimed(id, after: after))
@@ -162,7 +150,7 @@ extension Node {
         _ key: MessageKey, _ recipients: [Int],
         because reason: String = "the node stopped before this attempt's result was recorded"
     ) {
-        queue[key].isUncertain = !has(.uncertainUnlisted)
+        if !has(.uncertainUnlisted) { queue[key].markUncertain() }
         statistics.recordUncertain(recipients, of: key, reason: reason, queue, journals, &turn)
         queue[key].closeAttempts(of: recipients)
         if configuration.uncertain == .hold, !has(.uncertainNotHeld) {

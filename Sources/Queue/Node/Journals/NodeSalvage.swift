@@ -13,7 +13,7 @@ extension Node {
         for salvaged in report.messages where queue.key(of: salvaged.accept.id) == nil {
             let message = Message(salvaged: salvaged, in: id, configuration, at: now)
             _ = insert(message, salvaged.accept)
-            damage.accepts[salvaged.accept.id] = salvaged.accept
+            damage.keep(salvaged.accept)
         }
         damage.reportLosses(in: report)
     }
@@ -21,23 +21,21 @@ extension Node {
     /// Accepts a salvaged message into the current journal, once its content has been read.
     mutating func reaccept(_ key: MessageKey, _ bytes: [UInt8]?) {
         guard let current = journals.current, let old = queue.remove(key) else { return }
-        journals[old.journal]?.unfinished -= 1
-        let original = damage.accepts.removeValue(forKey: old.id)
+        let original = damage.takeAccept(of: old.id)
         if let bytes {
             var record = old.acceptRecord(replacing: original)
             do {
                 let new = try accept(&record, prefix: [], content: bytes, in: current)
                 journals.carryOver(from: old, to: new, &queue, now)
             } catch {
-                damage.reports.append(
+                damage.report(
                     "message \(record.id): its envelope is too large (\(error)); it remains in the damaged file")
             }
         } else {
-            damage.reports.append(
-                "message \(old.id): its content could not be read; it remains in the damaged file")
+            damage.report("message \(old.id): its content could not be read; it remains in the damaged file")
         }
         let target = HeldJournal.MovedTo(journal: current, end: journals.end(of: current))
-        journals[old.journal]?.role = .setAside(moved: target)
+        journals[old.journal]?.recordMove(to: target)
         damage.setAsideIfMoved(old.journal, &journals, cluster, &turn)
         rollIfFull()
     }

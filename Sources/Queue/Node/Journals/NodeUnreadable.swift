@@ -6,11 +6,8 @@ extension Node {
     /// At the first read error, releases the journal so that a node with another copy takes it over. If there is no such node, or
     /// the error recurs, holds the message for an operator instead of retrying it forever.
     mutating func unreadable(_ id: JournalID, _ message: MessageID?, _ reason: String) {
-        let isNew = damage.unreadable.insert(id).inserted
-        if isNew {
-            damage.reports.append("journal \(id): \(reason)")
-            turn.log(.damage(id, at: 0, reason: reason))
-        }
+        let isNew = damage.recordReadError(in: id, reason)
+        if isNew { turn.log(.damage(id, at: 0, reason: reason)) }
         guard journals.isOwned(id) else { return }
         if isNew, cluster.mayBeTakenOver(id, now) { return run(.release(id)) }
         guard let message else { return }

@@ -20,7 +20,7 @@ extension JournalTable {
             return append(verb, command, to: Array(recipients[most...]), of: key, asker, &queue, now)
         }
         let (frame, record) = queue[key].apply(verb, command, to: recipients, now)
-        if record.removal != nil { queue.cancelled.append(key) }
+        if record.removal != nil { queue.recordCancellation(of: key) }
         append(frame, to: queue[key].journal, then: .command(key, verb, record, asker))
     }
 
@@ -76,7 +76,7 @@ extension JournalTable {
             let outcome = OutcomeRecord(
                 message: old.id, attempt: 0, time: now.wall, upstream: "", remote: "",
                 results: Array(results[start...].prefix(Settlement.recipientsPerOutcome)))
-            queue[key].uncommitted += 1
+            queue[key].countAppendedFrame()
             append(
                 .outcome(outcome), to: queue[key].journal,
                 then: .outcome(key, outcome, DeliveryFacts(), notice: nil, nil))
@@ -97,7 +97,7 @@ extension JournalTable {
     mutating func append(_ cursor: CursorRecord, to id: JournalID, _ ticket: Ticket, _ queue: inout MessageQueue) {
         let wasPaused = isPaused(id)
         setCursor(cursor, of: id)
-        self[id]?.producer.uncommitted += 1
+        self[id]?.producer.beginRequest()
         append(.cursor(cursor), to: id, then: .cursor(ticket))
         guard wasPaused, !cursor.isPaused else { return }
         for key in unfinished(in: id, queue) { queue.schedule(key) }
@@ -105,7 +105,7 @@ extension JournalTable {
 
     /// Called when the journal's `open` frame is committed.
     mutating func appendFirstCursor(to id: JournalID, _ queue: inout MessageQueue) {
-        guard let first = self[id]?.producer.first.take() else { return }
+        guard let first = self[id]?.producer.takeFirst() else { return }
         append(first.cursor, to: id, first.ticket, &queue)
     }
 

@@ -22,10 +22,30 @@ struct Recovery: Sendable {
         var isTorn = false
     }
 
-    var journals: [JournalID: Found] = [:]
+    private var found: [JournalID: Found] = [:]
     /// The effects that `start` emits.
-    var effects: [NodeEffect] = []
-    var isOver = false
+    private var effects: [NodeEffect] = []
+    private(set) var isOver = false
+
+    mutating func add(_ id: JournalID, promise: Promise?, isWhole: Bool) {
+        found[id] = Found(promise: promise)
+        found[id]?.copy.isWhole = isWhole
+    }
+
+    /// Returns false for a frame after damage.
+    mutating func append(_ frame: ScannedFrame, to id: JournalID) -> Bool {
+        guard frame.offset == found[id]?.copy.end else { return false }
+        found[id]?.copy.append(frame)
+        if case .retire = frame.record { found[id]?.isRetired = true }
+        return true
+    }
+
+    /// Logs the damage, and returns the journals, oldest first.
+    mutating func finish(_ turn: inout Turn) -> [(key: JournalID, value: Found)] {
+        isOver = true
+        for effect in exchange(&effects, with: []) { turn.emit(effect) }
+        return exchange(&found, with: [:]).sorted { $0.key < $1.key }
+    }
 
     mutating func planRepair(
         of id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void, _ damage: inout Damage,
@@ -34,11 +54,11 @@ struct Recovery: Sendable {
         guard let fault = scan.damage else { return (.none, nil) }
         if turn.has(.flipTakenForTorn), !scan.framesAfterDamage { return (.cut(to: scan.end, isMarked: false), nil) }
         effects.append(.note(.damage(id, at: fault.at, reason: fault.description)))
-        damage.reports.append("journal \(id): \(fault.description)")
+        damage.report("journal \(id): \(fault.description)")
         // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
-        let isAlone = configuration.replicas == 1 && journals[id]?.copy.replicas?.count ?? 1 == 1
+        let isAlone = configuration.replicas == 1 && found[id]?.copy.replicas?.count ?? 1 == 1
         guard isAlone else {
-            journals[id]?.copy.isWhole = false
+            found[id]?.copy.isWhole = false
             return (.cut(to: scan.end, isMarked: true), nil)
         }
         // Do not truncate to nothing: no node would ever claim or retire the empty journal.
@@ -48,7 +68,7 @@ struct Recovery: Sendable {
         let report = salvage.finish(scan, tail: .torn)
         // The file has frame kinds that this version does not know, so leave the salvage to a newer version.
         guard report.unknownKinds.isEmpty else { return (.leave, nil) }
-        journals[id]?.isTorn = true
+        found[id]?.isTorn = true
         return (.leave, report)
     }
 }

@@ -45,8 +45,7 @@ extension Message {
             let own = recipients.prefix(original.ownRecipientCount).count { !$0.isFinished }
             if own < record.recipients.count { record.headerFields.append(StoredField.archive.with(String(own))) }
         }
-        record.options = envelopeOptions.choosing(
-            recipients.indices.filter { !recipients[$0].isFinished })
+        record.options = envelopeOptions.choosing(recipients.indices.filter { !recipients[$0].isFinished })
         return record
     }
 

@@ -5,7 +5,7 @@ struct ClockState: Sendable {
     private static let recheckInterval = Duration.seconds(5)
 
     /// False from the start until a majority of the nodes' clocks have agreed.
-    var isAgreed = true
+    private(set) var isAgreed = true
     /// Whether the wall clock jumped before the nodes had agreed on the time, which makes the due times from start-up wrong.
     private(set) var wasCorrected = false
     private let began: Instant
@@ -13,6 +13,8 @@ struct ClockState: Sendable {
     private var origin: WallTime
 
     init(at now: Now) { (began, origin) = (now.instant, now.origin) }
+
+    mutating func setAgreed(_ isAgreed: Bool) { self.isAgreed = isAgreed }
 
     /// Returns the size of the jump, if the wall clock has jumped since the last call. Slow drift is never reported as a jump.
     mutating func observe(_ now: Now) -> Duration? {

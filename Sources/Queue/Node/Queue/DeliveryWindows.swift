@@ -13,9 +13,7 @@ extension Waits {
             let recipient = queue[key].recipients[position]
             let route = router.route(of: recipient, key, queue, rules, now)
             if let opening = router.opening(route: route, after: now.wall) {
-                queue[key].recipients[position].state = .waiting(until: now.instant + (opening - now.wall))
-                queue[key].recipients[position].becomeDue(at: opening)
-                queue[key].awaitsOpening = true
+                queue[key].wait(position, forOpening: opening, now)
             } else {
                 open.append(position)
             }

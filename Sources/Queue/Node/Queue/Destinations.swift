@@ -373,7 +373,7 @@ struct Destinations: Sendable {
             guard case .parked(let entry) = message.recipients[$0].state else { return false }
             return !parked.contains(entry)
         }
-        for position in due { message.recipients[position].state = .waiting(until: now) }
+        for position in due { message.wait(position, until: now) }
         return due
     }
 

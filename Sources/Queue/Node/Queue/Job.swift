@@ -15,51 +15,153 @@ struct Job: Sendable {
     }
 
     let message: MessageKey
-    var recipients: [UInt32]
+    private(set) var recipients: [UInt32]
     let route: Int
     /// The `QueueReview.generation` of upstreams, routes and rules in which the job was created.
-    var generation: UInt32 = 0
-    var provider: ProviderID
+    private(set) var generation: UInt32 = 0
+    private(set) var provider: ProviderID
     /// The upstreams that rejected the job in this try.
-    var tried: Router.Mask = 0
+    private(set) var tried: Router.Mask = 0
     /// The upstreams that lack a capability which the message needs, such as SMTPUTF8.
-    var lacking: Router.Mask = 0
+    private(set) var lacking: Router.Mask = 0
     /// Whether the job queues with the retries: it is not a first try, or it has had to wait.
-    var isRetry: Bool
+    private(set) var isRetry: Bool
     /// When the try began.
     let begun: WallTime
-    var queued: Instant
+    private(set) var queued: Instant
     /// The job's groups in the fair queue. The destination is the domain of its first recipient.
-    var fairKey: FairKey
-    var priority: Int8 = 0
-    var place = Place.unplaced
+    private(set) var fairKey: FairKey
+    private(set) var priority: Int8 = 0
+    private(set) var place = Place.unplaced
     /// The backed-off destination whose concurrency window this job counts against. `hasEvidence` says whether the job has shown
     /// that destination to work or to defer.
-    var countedBy: DestinationKey?
-    var hasEvidence = false
+    private(set) var countedBy: DestinationKey?
+    private(set) var hasEvidence = false
     /// The job's position in its lane, while it is ready.
-    var standing = Lane.Standing.none
+    private(set) var standing = Lane.Standing.none
     /// Whether the job has had a transaction. The remainder of such a job goes ahead of other jobs.
-    var hasBegun = false
+    private(set) var hasBegun = false
     /// Whether this job has found a reused connection dead and was retried. A second dead connection counts as a rejection.
-    var hadStaleConnection = false
-    var needsFreshConnection = false
+    private(set) var hadStaleConnection = false
+    private(set) var needsFreshConnection = false
     /// No upstream of the route offers SMTPUTF8, so the message may be converted to ASCII, which can break signatures.
-    var mayDowngrade = false
+    private(set) var mayDowngrade = false
     /// The failures that made the job fail over in this try.
-    @Rare var failures: [Failure]? = nil
+    @Rare private(set) var failures: [Failure]? = nil
     /// The upstreams that the job has left because they stalled.
-    var stalledAt: Router.Mask = 0
+    private(set) var stalledAt: Router.Mask = 0
     /// Whether all rejections in this try were permanent.
-    var isRefusedPermanently = true
+    private(set) var isRefusedPermanently = true
     /// Whether the job holds a reservation of its upstream's limits.
-    var hasToken = false
+    private(set) var hasToken = false
     /// The upstream and source address that this try prefers.
-    var greylisting: Greylisting?
+    private(set) var greylisting: Greylisting?
     /// How often the job was repeated in this try because of a concurrency limit.
-    var concurrencyRetries: UInt8 = 0
+    private(set) var concurrencyRetries: UInt8 = 0
     /// The rejection from the last upstream that lacked a needed capability. It is reported if no upstream can carry the message.
-    @Rare var lack: Reply? = nil
+    @Rare private(set) var lack: Reply? = nil
     /// With direct delivery, set once the domain's hosts are known.
-    @Rare var direct: DirectTry? = nil
+    @Rare private(set) var direct: DirectTry? = nil
+}
+
+extension Job {
+    // MARK: Queueing
+
+    mutating func move(to place: Place) { self.place = place }
+    mutating func wait(at standing: Lane.Standing) { self.standing = standing }
+    mutating func moveToRetries() { isRetry = true }
+    mutating func takeToken() { hasToken = true }
+    mutating func releaseToken() { hasToken = false }
+
+    mutating func leaveLane() {
+        place = .unplaced
+        standing = .none
+    }
+
+    // MARK: Recipients
+
+    mutating func restrict(to remaining: [UInt32]) { recipients = remaining }
+    mutating func regroup(destination: UInt64) { fairKey.destination = destination }
+
+    /// A job in the same try, without this one's place, reservation or share of a window.
+    func part(for recipients: [UInt32]) -> Job {
+        var part = self
+        part.recipients = recipients
+        part.leaveLane()
+        part.hasToken = false
+        part.countedBy = nil
+        return part
+    }
+
+    // MARK: Transactions
+
+    mutating func begin(on connection: ConnectionID) {
+        place = .running(connection)
+        hasBegun = true
+        needsFreshConnection = false
+    }
+
+    /// Continues the try with the recipients that a transaction has left undecided.
+    mutating func proceed(with remaining: [UInt32], at now: Instant) {
+        recipients = remaining
+        place = .unplaced
+        queued = now
+    }
+
+    /// Gives up the precedence of a job that has begun, and the need for a new connection.
+    mutating func startOver() {
+        hasBegun = false
+        needsFreshConnection = false
+    }
+
+    mutating func requireFreshConnection() {
+        hadStaleConnection = true
+        needsFreshConnection = true
+    }
+
+    mutating func retryAfterConcurrencyLimit() {
+        concurrencyRetries += 1
+        isRetry = true
+        startOver()
+    }
+
+    // MARK: Failover
+
+    mutating func markTried(_ upstream: Int) { tried |= .only(upstream) }
+    mutating func avoid(stalled upstream: Int) { stalledAt |= .only(upstream) }
+    mutating func forgetFailures() { failures = nil }
+
+    /// Leaves an upstream out. It might have accepted the job, which therefore cannot bounce in this try.
+    mutating func skip(_ upstream: Int) {
+        markTried(upstream)
+        isRefusedPermanently = false
+    }
+
+    mutating func record(_ failure: Failure, isPermanent: Bool) {
+        failures = (failures ?? []) + [failure]
+        if failure.cause != .stall, !isPermanent { isRefusedPermanently = false }
+        // At the next upstream the job queues behind those already waiting.
+        hasBegun = false
+    }
+
+    mutating func recordLack(_ reply: Reply, at upstreams: Router.Mask) {
+        lacking |= upstreams
+        lack = reply
+    }
+
+    mutating func forgetLacks() { lacking = 0 }
+
+    mutating func allowDowngrade() {
+        mayDowngrade = true
+        forgetLacks()
+    }
+
+    // MARK: The destination
+
+    mutating func plan(_ next: DirectTry) { direct = next }
+    mutating func forgetHosts() { direct = nil }
+    mutating func learn(provider: ProviderID) { self.provider = provider }
+    mutating func recordSourceFailure() { greylisting?.failedToConnect() }
+    mutating func recordEvidence() { hasEvidence = true }
+    mutating func leaveWindow() -> DestinationKey? { countedBy.take() }
 }

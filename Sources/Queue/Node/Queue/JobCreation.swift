@@ -54,7 +54,7 @@ extension Waits {
     ) -> JobGrouping {
         let recipient = queue[key].recipients[position]
         let address = recipient.address
-        queue[key].recipients[position].tries += 1
+        queue[key].countTry(of: position)
         return JobGrouping(
             route: router.route(of: recipient, key, queue, rules, now),
             provider: router.providers.provider(of: address.domainKey),
@@ -78,21 +78,18 @@ extension Waits {
             priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0, countedBy: grouping.counted,
             greylisting: grouping.greylisting)
         if let counted = grouping.counted, !isCounted { destinations.began(counted) }
-        queue[key].jobs += 1
-        let jobKey = queue.jobs.insert(job)
-        queue.claim(jobKey)
-        return jobKey
+        return queue.add(job)
     }
 
     /// Removes a job and frees its place in its destination's window. Every job must end here.
     mutating func removeJob(_ key: JobKey, _ queue: inout MessageQueue, _ now: Now) {
-        guard let job = queue.jobs.remove(key), let destination = job.countedBy else { return }
+        guard let job = queue.remove(job: key), let destination = job.countedBy else { return }
         destinations.ended(destination, hadEvidence: job.hasEvidence, at: now.instant)
     }
 
     /// Stops counting a job against its destination's window, because its result says nothing about the destination.
     mutating func uncount(_ job: JobKey, _ queue: inout MessageQueue, _ now: Now) {
-        if let destination = queue.jobs[job].countedBy.take() {
+        if let destination = queue.jobs[job].leaveWindow() {
             destinations.ended(destination, hadEvidence: true, at: now.instant)
         }
     }
@@ -101,6 +98,5 @@ extension Waits {
     mutating func returnRecipients(of job: JobKey, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
         queue[key].undoTry(of: queue.jobs[job].recipients, until: now.instant)
         removeJob(job, &queue, now)
-        queue[key].jobs -= 1
     }
 }

@@ -226,8 +226,7 @@ struct Message: ~Copyable, Sendable {
             size: contentCount,
             body: isEightBit ? .eightBit : .sevenBit, smtputf8: isInternationalized,
             options: options.recipients.isEmpty ? options : options.choosing(chosen.lazy.map { Int($0) }))
-        return Transaction(
-            request: request, message: self.id, attempt: attempt, content: content, recipients: chosen)
+        return Transaction(request: request, message: self.id, attempt: attempt, content: content, recipients: chosen)
     }
 
     /// Applies an operator's release to a recipient. It ends a hold, or else the wait for the send time.

@@ -151,6 +151,44 @@ extension Message {
         }
     }
 
+    // MARK: Commits
+
+    mutating func awaitCommit(for submission: Ticket) { ticket = submission }
+    mutating func takeTicket() -> Ticket? { ticket.take() }
+    mutating func markCommitted() { isCommitted = true }
+    mutating func countAppendedFrame() { uncommitted += 1 }
+
+    mutating func countCommittedFrame() {
+        assert(uncommitted > 0)
+        uncommitted -= 1
+    }
+
+    /// No try begins until `endCommand`.
+    mutating func begin(_ command: PendingCommand) { pendingCommand = command }
+
+    @discardableResult
+    mutating func endCommand() -> PendingCommand? { pendingCommand.take() }
+
+    // MARK: Kept recipients
+
+    mutating func recordDelivery(of position: Int, by upstream: String) { recipients[position].upstream = upstream }
+
+    mutating func keep(_ position: Int, since time: WallTime) {
+        assert(recipients[position].keptSince == nil)
+        recipients[position].keptSince = time
+        recipients[position].lastDeferral = nil
+        keptCount += 1
+    }
+
+    mutating func recordDeferral(_ deferral: KeptMail.Deferral, ofKept position: Int) {
+        recipients[position].lastDeferral = deferral
+    }
+
+    mutating func stopKeeping(_ position: Int) {
+        recipients[position].keptSince = nil
+        keptCount -= 1
+    }
+
     // MARK: From frames
 
     mutating func fold(_ attempt: AttemptRecord) {
@@ -199,8 +237,7 @@ extension Message {
         if result.isHeld {
             recipients[position].state = .held
         } else if !recipients[position].isFinished {
-            recipients[position].state = .waiting(
-                until: due)
+            recipients[position].state = .waiting(until: due)
         }
     }
 
@@ -232,6 +269,14 @@ extension Message {
         recipients[position].becomeDue(at: command.time)
         recipients[position].failedUpstreams.append(upstream)
         recipients[position].lastReply = command.reason.truncated(toBytes: 256)
+    }
+
+    // MARK: Uncertain attempts
+
+    mutating func markUncertain() { isUncertain = true }
+
+    mutating func reopenAttempts() {
+        for position in recipients.indices { recipients[position].openAttempt = 1 }
     }
 
     mutating func closeAttempts(of positions: [Int]) {

@@ -7,9 +7,10 @@ struct MessageQueue: ~Copyable, Sendable {
     var jobs = Slab<Job>()
     private var due = MinimumHeap<DueEntry>()
     /// Cancelled messages that can be restored, oldest first. Some may have left the queue already.
-    var cancelled = Deque<MessageKey>()
+    private var cancelled = Deque<MessageKey>()
     /// The cached content of recently accepted messages.
-    var segments = RecentSegments()
+    private var segments = RecentSegments()
+    private let layout = AddressOnly()
 
     var count: Int { messages.count }
     /// The number of slots, including empty ones.
@@ -41,6 +42,22 @@ struct MessageQueue: ~Copyable, Sendable {
         segments.release(messages[key].segment)
         return messages.remove(key)
     }
+
+    /// Keeps new frames in memory, so that the messages which they accept can be sent without a read.
+    mutating func cache(_ frames: [UInt8], at offset: UInt64, for accepts: [MessageKey], _ now: Instant) {
+        let present = accepts.filter { contains($0) }
+        let segment = segments.add(frames, at: offset, messages: present.count, now: now)
+        for key in present { messages[key].segment = segment }
+    }
+
+    /// Also drops the message's cached content.
+    mutating func setOnlyKept(_ isOnlyKept: Bool, _ key: MessageKey) {
+        messages[key].isOnlyKept = isOnlyKept
+        segments.release(messages[key].segment.take())
+    }
+
+    mutating func recordCancellation(of key: MessageKey) { cancelled.append(key) }
+    mutating func popCancelled() -> MessageKey? { cancelled.popFirst() }
 
     // MARK: Scheduling
 
@@ -111,11 +128,20 @@ struct MessageQueue: ~Copyable, Sendable {
 
     // MARK: Jobs
 
-    /// Marks a job's recipients as busy with that job.
-    mutating func claim(_ job: JobKey) {
-        for recipient in jobs[job].recipients {
-            messages[jobs[job].message].recipients[Int(recipient)].state = .busy(job)
-        }
+    /// Adds a job, and marks its recipients as busy with it.
+    mutating func add(_ job: Job) -> JobKey {
+        let key = jobs.insert(job)
+        let message = jobs[key].message
+        messages[message].jobs += 1
+        for recipient in jobs[key].recipients { messages[message].recipients[Int(recipient)].state = .busy(key) }
+        return key
+    }
+
+    mutating func remove(job key: JobKey) -> Job? {
+        guard let job = jobs.remove(key) else { return nil }
+        assert(messages[job.message].jobs > 0)
+        messages[job.message].jobs -= 1
+        return job
     }
 
     /// Whether an unfinished recipient has an attempt without an outcome.

@@ -49,7 +49,7 @@ extension Node {
         case .redirect where router.upstream(named: command.upstream) == nil:
             turn.emit(.commandAnswer(ticket, .nothingToDo))
         case .hold, .cancel, .bounce, .redirect:
-            queue[key].pendingCommand = pending
+            queue[key].begin(pending)
             outbound.stopJobs(of: key, &queue, &router, &waits, &turn)
             if queue[key].jobs == 0 { carryOutPending(key) }
         }
@@ -97,7 +97,7 @@ extension Node {
         guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
         let command = pending.command
         let asker = Asker(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
-        queue[key].pendingCommand = nil
+        queue[key].endCommand()
         // Reschedule the message, because `stopJobs` also stopped the recipients that the command does not apply to.
         defer { if queue.contains(key) { queue.schedule(key) } }
         let left = pending.targets.filter { !queue[key].recipients[$0].isFinished }
@@ -118,7 +118,7 @@ extension Node {
         case .redirect: journals.append(.redirect, command, to: left, of: key, asker, &queue, now)
         case .bounce:
             // Keep the command pending until the outcome is written, so that no try begins while the header is read.
-            queue[key].pendingCommand = pending
+            queue[key].begin(pending)
             let reason =
                 command.reason.isEmpty
                 ? "Returned by the postmaster" : command.reason.truncated(toBytes: Node.commandTextLimit)
@@ -133,7 +133,7 @@ extension Node {
     static let ownName = "baton"
 
     mutating func commandCommitted(_ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ asker: Asker?) {
-        queue[key].uncommitted -= 1
+        queue[key].countCommittedFrame()
         let targets = record.recipients.map { Int($0) }
         switch verb {
         case .release: break

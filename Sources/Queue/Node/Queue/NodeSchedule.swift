@@ -46,7 +46,7 @@ extension Node {
         }
         if router.hasWindows { waits.waitForOpening(&due, of: key, &queue, &router, rules, now) }
         // Stop waiting for upstreams to recover only if a recipient is due now.
-        if !due.isEmpty || !urgent.isEmpty { queue[key].awaited = 0 }
+        if !due.isEmpty || !urgent.isEmpty { queue[key].stopAwaitingUpstreams() }
         if !waits.destinations.isEmpty { waits.park(&due, of: key, &queue, router, &egress, now) }
         if !urgent.isEmpty { due += urgent }
         makeJobs(of: due, key)
@@ -56,7 +56,7 @@ extension Node {
     /// Removes a batch of cancelled messages before their grace period ends, because disk space is low.
     mutating func removeCancelled() {
         for _ in 0..<Node.triesPerTurn {
-            guard let key = queue.cancelled.popFirst() else { return }
+            guard let key = queue.popCancelled() else { return }
             if queue.contains(key), queue[key].hasRemovals { beginTry(key) }
         }
     }
@@ -101,7 +101,7 @@ extension Node {
             if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
                 return continueDetour(of: key, lane)
             }
-            queue.jobs[key].direct = nil
+            queue.jobs[key].forgetHosts()
             outbound.probeDirect(for: key, queue, &router, state, &random, &turn)
         }
         let isNullSender = queue[queue.jobs[key].message].reversePath == nil
@@ -133,7 +133,7 @@ extension Node {
         }
         // The first host could carry the message, so the next one's lack must not bounce it.
         outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
-        queue.jobs[key].lacking = 0
+        queue.jobs[key].forgetLacks()
         divert(key, lane, during: nil)
     }
 
@@ -147,8 +147,7 @@ extension Node {
         case .noneUsable where job.tried == 0:
             stall(key)
         case .exhausted where isUntried && !job.mayDowngrade && queue[job.message].gainsByDowngrade(job):
-            queue.jobs[key].mayDowngrade = true
-            queue.jobs[key].lacking = 0
+            queue.jobs[key].allowDowngrade()
             place(key)
         case .exhausted where isUntried && job.lacking != 0:
             refuseForLack(key)
@@ -196,11 +195,7 @@ extension Node {
         if spread == nil { waits.upstreams.add(message, of: &queue, awaiting: upstreams == 0 ? .max : upstreams) }
         if egress.faulty != 0 { egress.recordWaiting(message, onRoute: queue.jobs[key].route, queue, router) }
         let again = max(time, now.instant) + .seconds(1) + (spread ?? .minutes(1)) * random.fraction()
-        queue[message].undoTry(of: recipients, until: again)
-        for recipient in recipients {
-            queue[message].recipients[Int(recipient)].lastReply = reply.description
-            queue[message].recipients[Int(recipient)].delay = delay
-        }
+        queue[message].postpone(recipients, until: again, reply, as: delay)
         endJob(key)
     }
 

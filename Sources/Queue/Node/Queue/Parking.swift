@@ -47,14 +47,13 @@ extension Waits {
         guard due.count < before else { return false }
         let left = Set(due)
         for recipient in queue.jobs[key].recipients where !left.contains(Int(recipient)) {
-            queue[message].recipients[Int(recipient)].tries -= 1
+            queue[message].uncountTry(of: Int(recipient))
         }
         if !due.isEmpty {
-            queue.jobs[key].recipients = due.map { UInt32($0) }
+            queue.jobs[key].restrict(to: due.map { UInt32($0) })
             return false
         }
         removeJob(key, &queue, now)
-        queue[message].jobs -= 1
         return true
     }
 
@@ -94,7 +93,7 @@ extension Waits {
         _ router: inout Router, _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ now: Now
     ) {
         let isProbe = queue.jobs[job].countedBy != nil && destinations.known(address) == queue.jobs[job].countedBy
-        if isProbe { queue.jobs[job].hasEvidence = true }
+        if isProbe { queue.jobs[job].recordEvidence() }
         guard let deferral else { return destinations.succeeded(address, at: now.instant) }
         router.monitor.recordRefusal(
             of: queue[queue.jobs[job].message].senderKey, at: .domain(address.destinationKey), now.instant)
@@ -103,8 +102,7 @@ extension Waits {
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
         if isProbe, let destination = queue.jobs[job].countedBy {
-            destinations.add(
-                FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
+            destinations.add(FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
         }
     }
 }

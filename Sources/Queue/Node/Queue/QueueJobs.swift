@@ -9,16 +9,8 @@ internal import SMTP
 extension MessageQueue {
     /// Creates a job in the same try, not yet queued at any upstream, for recipients that were removed from the given job.
     mutating func splitOff(_ recipients: [UInt32], from key: JobKey) -> JobKey {
-        var job = jobs[key]
-        job.recipients = recipients
-        job.place = .unplaced
-        job.standing = .none
-        job.hasToken = false
-        job.countedBy = nil
-        self[job.message].jobs += 1
-        let part = jobs.insert(job)
-        claim(part)
-        return part
+        let job = jobs[key].part(for: recipients)
+        return add(job)
     }
 
     /// Splits a job into one job per recipient domain. The first result is the original job.
@@ -36,12 +28,11 @@ extension MessageQueue {
                 groups.append([recipient])
             }
         }
-        jobs[key].recipients = groups[0]
+        jobs[key].restrict(to: groups[0])
         return [key]
             + groups.dropFirst().map { recipients in
                 let part = splitOff(recipients, from: key)
-                jobs[part].fairKey.destination =
-                    self[message].recipients[Int(recipients[0])].address.destinationKey
+                jobs[part].regroup(destination: self[message].recipients[Int(recipients[0])].address.destinationKey)
                 return part
             }
     }
@@ -67,7 +58,7 @@ extension MessageQueue {
     /// A connection that was opened for this job failed.
     mutating func sourceFailed(for key: JobKey) {
         guard jobs.contains(key) else { return }
-        jobs[key].greylisting?.failedToConnect()
+        jobs[key].recordSourceFailure()
         let job = jobs[key]
         for recipient in job.recipients { self[job.message].recipients[Int(recipient)].greylisting = job.greylisting }
     }

@@ -25,7 +25,10 @@ struct StalledMessages: Sendable {
 
     func count(for upstream: Int) -> Int { counts[upstream] }
 
-    mutating func append(_ key: MessageKey) { messages.append(key) }
+    mutating func append(_ key: MessageKey, of queue: inout MessageQueue) {
+        messages.append(key)
+        queue[key].setInStalledMessages(true)
+    }
 
     private mutating func count(_ change: Int, for upstreams: Router.Mask, in journal: JournalID) {
         var ofJournal = countsByJournal.removeValue(forKey: journal) ?? [:]
@@ -62,25 +65,16 @@ struct StalledMessages: Sendable {
     /// Stalls a job's recipients until one of these upstreams recovers.
     mutating func stall(_ key: JobKey, of queue: inout MessageQueue, awaiting upstreams: Router.Mask) {
         let message = queue.jobs[key].message
-        for recipient in queue.jobs[key].recipients {
-            queue[message].recipients[Int(recipient)].state = .stalled
-        }
-        queue[message].isBacklog = true
         count(1, for: upstreams & ~queue[message].stalledBy, in: queue[message].journal)
-        queue[message].stalledBy |= upstreams
-        if !queue[message].isInStalledMessages { append(message) }
-        queue[message].isInStalledMessages = true
+        queue[message].stall(queue.jobs[key].recipients, awaiting: upstreams)
+        if !queue[message].isInStalledMessages { append(message, of: &queue) }
     }
 
     /// Makes the message's stalled recipients due again, without counting the try that stalled.
     mutating func endStall(of key: MessageKey, in queue: inout MessageQueue, _ now: Now) {
         guard queue[key].stalledBy != 0 else { return }
         count(-1, for: queue[key].stalledBy, in: queue[key].journal)
-        queue[key].stalledBy = 0
-        for position in queue[key].recipients.indices where queue[key].recipients[position].state == .stalled {
-            queue[key].recipients[position].tries -= 1
-            queue[key].recipients[position].state = .waiting(until: now.instant)
-        }
+        queue[key].endStall(at: now.instant)
     }
 }
 
@@ -105,7 +99,7 @@ extension Node {
         while turns > 0, let key = waits.stalled.next() {
             turns -= 1
             guard queue.contains(key) else { continue }
-            queue[key].isInStalledMessages = false
+            queue[key].setInStalledMessages(false)
             let upstreams = queue[key].stalledBy
             if upstreams & waits.stalled.returned != 0 {
                 waits.stalled.endStall(of: key, in: &queue, now)
@@ -113,8 +107,7 @@ extension Node {
             } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
                 giveUpStalled(key, after: upstreams & waits.stalled.failed)
             } else if upstreams != 0 {
-                queue[key].isInStalledMessages = true
-                waits.stalled.append(key)
+                waits.stalled.append(key, of: &queue)
             }
         }
     }

@@ -41,9 +41,9 @@ struct UpstreamWaits: Sendable {
 
     /// Records that a message is deferred because of these upstreams.
     mutating func add(_ key: MessageKey, of queue: inout MessageQueue, awaiting upstreams: Router.Mask) {
-        queue[key].awaited |= upstreams
+        queue[key].awaitUpstreams(upstreams)
         if !queue[key].isInUpstreamWaits {
-            queue[key].isInUpstreamWaits = true
+            queue[key].setInUpstreamWaits(true)
             messages.append(key)
             // Start a pass over the list, which drops the entries of finished messages.
             if messages.count > 2 * queue.count + Self.waitsPerTurn {
@@ -96,18 +96,18 @@ struct UpstreamWaits: Sendable {
     private mutating func tryNext(of upstreams: Router.Mask, _ queue: inout MessageQueue, _ now: Now) -> Bool {
         guard let key = messages.popFirst(), queue.contains(key) else { return false }
         guard queue[key].awaited != 0 else {
-            queue[key].isInUpstreamWaits = false
+            queue[key].setInUpstreamWaits(false)
             return false
         }
         guard queue[key].awaited & upstreams != 0, !queue[key].isScheduled else {
             messages.append(key)
             return false
         }
-        queue[key].isInUpstreamWaits = false
-        queue[key].awaited = 0
+        queue[key].setInUpstreamWaits(false)
+        queue[key].stopAwaitingUpstreams()
         for position in queue[key].recipients.indices {
             guard case .waiting(let due) = queue[key].recipients[position].state, due > now.instant else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
+            queue[key].wait(position, until: now.instant)
         }
         queue.schedule(key)
         return true

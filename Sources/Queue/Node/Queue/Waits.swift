@@ -11,7 +11,10 @@ struct Waits: Sendable {
     var destinations = Destinations()
     var upstreams = UpstreamWaits()
     var review = QueueReview()
-    var lifetimes: Lifetimes
+    private(set) var lifetimes: Lifetimes
+    private let layout = AddressOnly()
+
+    mutating func reconfigure(_ configuration: NodeConfiguration) { lifetimes = Lifetimes(configuration) }
 
     /// Makes all parked and stalled recipients of the message due again.
     mutating func unpark(_ key: MessageKey, in queue: inout MessageQueue, _ now: Now) {
@@ -28,7 +31,7 @@ struct Waits: Sendable {
         for position in positions {
             if queue[key].recipients.state(position) == .stalled { stalled.endStall(of: key, in: &queue, now) }
             guard case .parked(let entry) = queue[key].recipients.state(position) else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
+            queue[key].wait(position, until: now.instant)
             unused.insert(entry)
         }
         guard !unused.isEmpty else { return }
@@ -42,7 +45,7 @@ struct Waits: Sendable {
     mutating func takeParked(_ entry: ParkedKey, of key: MessageKey, in queue: inout MessageQueue, _ now: Now) -> [Int]
     {
         let taken = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .parked(entry) }
-        for position in taken { queue[key].recipients[position].state = .waiting(until: now.instant) }
+        for position in taken { queue[key].wait(position, until: now.instant) }
         destinations.unpark(entry)
         return taken
     }
@@ -51,7 +54,7 @@ struct Waits: Sendable {
         leaveParked(targets, of: key, in: &queue, now)
         for position in targets {
             guard case .waiting = queue[key].recipients[position].state else { continue }
-            queue[key].recipients[position].state = .waiting(until: now.instant)
+            queue[key].wait(position, until: now.instant)
         }
     }
 
@@ -101,7 +104,7 @@ struct Waits: Sendable {
             case .deferred(let reply): settlement.verdicts[position].verdict = .expired(reply)
             case .unanswered(let reason) where configuration.uncertain == .resend:
                 settlement.verdicts[position].verdict = .expired(Reply(451, 4, 4, 2, reason))
-                queue[settlement.message].isUncertain = true
+                queue[settlement.message].markUncertain()
             default: break
             }
         }
@@ -111,8 +114,7 @@ struct Waits: Sendable {
         let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
         return generation != review.generation
             && queue.jobs[key].recipients.contains {
-                review.hasRuleChanged(
-                    for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
+                review.hasRuleChanged(for: queue[message].recipients[Int($0)].address.domainKey, since: generation)
                     || rules.senderHold(on: queue[message].recipients[Int($0)], of: message, queue) != nil
             }
     }

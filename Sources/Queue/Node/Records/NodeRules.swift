@@ -66,14 +66,12 @@ extension Node {
         }
         for group in held { journals.appendHold(key, group.recipients, reason: group.reason, &queue, now) }
         guard !suppressed.isEmpty else { return }
-        statistics.counters.suppressed += UInt64(suppressed.count)
-        let job = queue.jobs.insert(
+        statistics.count(\.suppressed, suppressed.count)
+        let job = queue.add(
             Job(
                 message: key, recipients: suppressed.map(\.recipient), route: 0, provider: .other, isRetry: false,
                 begun: now.wall,
                 queued: now.instant, fairKey: queue[key].fairKey(to: 0)))
-        queue[key].jobs += 1
-        queue.claim(job)
         end(job, with: suppressed)
     }
 

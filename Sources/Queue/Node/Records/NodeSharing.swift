@@ -23,7 +23,7 @@ extension Node {
         let isIdle =
             sharing.isAlone(router, cluster) && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].isPaced }
         let interval = isIdle ? Node.longestInterval : min(cluster.settings.pulseInterval, Node.longestInterval)
-        sharing.next = now.instant + interval
+        sharing.schedule(at: now.instant + interval)
         router.monitor.nodes(alive: names)
         clients.nodes(alive: names)
         // Read only live peers, because a dead one's last report would be taken as current.
@@ -43,14 +43,12 @@ extension Node {
     /// Tells the limits which nodes share them.
     mutating func divideLimits(among alive: [String]) {
         let listed = now.instant - began < Node.discoveryTime ? configuration.listedNodes : 1
-        router.limits.heartbeat = cluster.settings.pulseInterval
-        router.limits.quorum = configuration.replicas / 2 + 1
+        router.limits.configure(heartbeat: cluster.settings.pulseInterval, quorum: configuration.replicas / 2 + 1)
         router.limits.nodes(alive: alive, known: max(cluster.otherNodes.count + 1, listed), at: now.instant)
     }
 
     private mutating func hear(_ peer: ReplicaID) {
-        let (news, seen) = cluster.gossip.news(of: peer, since: sharing.heard[peer])
-        sharing.heard[peer] = seen
+        let news = sharing.takeNews(of: peer, cluster.gossip)
         let name = peer.node
         for record in news {
             if record.key.hasPrefix(Node.limitsPrefix) {

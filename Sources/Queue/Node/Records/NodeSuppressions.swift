@@ -79,7 +79,7 @@ extension Node {
         guard let entry = suppression(atSubmissionTo: address, stored: stored, at: now),
             configuration.suppressions.check == .rcpt || !entry.isAutomatic
         else { return nil }
-        statistics.counters.suppressed += 1
+        statistics.count(\.suppressed)
         return entry.refusal
     }
 
@@ -120,7 +120,7 @@ extension Node {
             if let reply { settlement.verdicts.append((UInt32(position), .suppressed(reply))) }
         }
         guard !settlement.verdicts.isEmpty else { return }
-        statistics.counters.suppressed += UInt64(settlement.verdicts.count)
+        statistics.count(\.suppressed, settlement.verdicts.count)
         settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         let journal = queue[key].journal
         let acceptEnd = journals.end(of: journal)

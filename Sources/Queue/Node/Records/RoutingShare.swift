@@ -3,17 +3,28 @@ internal import Journal
 internal import Primitives
 internal import Routing
 
+/// When routing state is next shared, and how much of what the other nodes share has been read.
 struct RoutingShare: Sendable {
     /// How far each peer's gossip has been read.
-    var heard: [ReplicaID: GossipDigest] = [:]
-    var next: Instant
+    private var heard: [ReplicaID: GossipDigest] = [:]
+    private(set) var next: Instant
     /// For each kind of routing record, the change count at which it was last read.
-    var recordsRead: [String: UInt64] = [:]
-
-    init(at now: Instant) { next = now }
+    private var recordsRead: [String: UInt64] = [:]
 
     /// Kinds of the router's cluster records.
     private static let recordKinds = ["count", "spent", "warmup"]
+
+    init(at now: Instant) { next = now }
+
+    mutating func schedule(at time: Instant) { next = time }
+    mutating func rereadGossip() { heard = [:] }
+    mutating func rereadRecords() { recordsRead = [:] }
+
+    mutating func takeNews(of peer: ReplicaID, _ gossip: Gossip) -> [GossipRecord] {
+        let (news, seen) = gossip.news(of: peer, since: heard[peer])
+        heard[peer] = seen
+        return news
+    }
 
     /// Passes changed routing records to the router: the peers' counts, and this node's own from before a restart.
     mutating func applyRecords(_ router: inout Router, _ records: ClusterRecords, _ now: Now) {

@@ -28,12 +28,10 @@ extension MailRules {
         let domain = recipient.address.domainKey
         let provider = providers.known(domain)
         let place = provider == .other ? domain : providers.name(provider)
-        let sender = suspension(
-            user: message.userName, client: message.clientName, at: place, at: now.wall)
+        let sender = suspension(user: message.userName, client: message.clientName, at: place, at: now.wall)
         if let sender, holds(sender) { return sender }
         guard recipient.tries == 0 || message.wasResent else { return nil }
-        let rule = suspension(
-            user: message.userName, sender: message.reversePath, at: now.wall)
+        let rule = suspension(user: message.userName, sender: message.reversePath, at: now.wall)
         return holds(rule) ? rule : nil
     }
 
@@ -78,7 +76,6 @@ extension MailRules {
     /// Checks the sender again at acceptance, because a rule may have been added since MAIL.
     func suspensionReply(for submission: Submission, _ now: Now) -> Reply? {
         guard !isEmpty else { return nil }
-        return suspensionReply(
-            user: submission.user, sender: submission.envelope.reversePath, at: now.wall)
+        return suspensionReply(user: submission.user, sender: submission.envelope.reversePath, at: now.wall)
     }
 }

@@ -58,8 +58,7 @@ struct SuppressionIndex: Sendable {
         // Unsubscribe links name the recipient as it was submitted, which an alias may have replaced.
         let original = message.options.recipient(position).originalAddress
         let addresses = [message.recipients[position].address, original].compactMap { $0?.description }
-        return unsubscriptionKeys(
-            of: addresses, list: list, user: message.userName, includingErased: includingErased)
+        return unsubscriptionKeys(of: addresses, list: list, user: message.userName, includingErased: includingErased)
     }
 
     func unsubscriptionKeys(of addresses: [String], list: String, user: String, includingErased: Bool) -> [String] {

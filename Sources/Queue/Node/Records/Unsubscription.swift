@@ -47,8 +47,7 @@ extension Node {
     package mutating func unsubscriptionKeys(
         of addresses: [String], list: String, user: String, includingErased: Bool = true
     ) -> [String] {
-        suppressions.index.unsubscriptionKeys(
-            of: addresses, list: list, user: user, includingErased: includingErased)
+        suppressions.index.unsubscriptionKeys(of: addresses, list: list, user: user, includingErased: includingErased)
     }
 
 }

@@ -13,8 +13,7 @@ extension NodeStatus.JournalStatus {
                 isAlive: live.contains(member), isBehind: owner.map { pastCommits.isBehind(member, $0) })
         }
         let joining = owner?.joining.map {
-            Copy(
-                replica: $0.replica, acknowledged: $0.durable, isAlive: live.contains($0.replica))
+            Copy(replica: $0.replica, acknowledged: $0.durable, isAlive: live.contains($0.replica))
         }
         self.init(
             id: held.id, role: Self.role(of: held, replica, isTakingOver: cluster.phase(of: held.id) == .takingOver),

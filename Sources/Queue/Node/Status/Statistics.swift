@@ -10,11 +10,21 @@ struct Statistics: Sendable {
     /// The number of recent takeovers that `status` shows.
     private static let takeoversKept = 16
 
-    var counters = NodeCounters()
+    private(set) var counters = NodeCounters()
     /// The counts of the last five minutes.
-    var recent = RecentCounts()
+    private(set) var recent = RecentCounts()
     private var results: [ResultKind: UInt64] = [:]
     private(set) var takeovers: [NodeStatus.Takeover] = []
+
+    mutating func count(_ counter: WritableKeyPath<NodeCounters, UInt64>, _ number: Int = 1) {
+        counters[keyPath: counter] += UInt64(number)
+    }
+
+    mutating func countAccepted(since: Instant, at now: Instant) {
+        counters.accepted += 1
+        counters.acceptTime.record(now - since)
+        recent.add(.accepted, at: now)
+    }
 
     mutating func add(_ result: ResultKind) { results[result, default: 0] += 1 }
 

@@ -67,9 +67,9 @@ package struct Limits: Sendable {
     var alive: [String]
     var known = 1
     /// The smallest group of nodes that can keep delivering when cut off from the rest: a majority of a journal's replicas.
-    package var quorum = Int.max
+    package internal(set) var quorum = Int.max
     /// How often the nodes exchange gossip.
-    package var heartbeat = Duration.milliseconds(250)
+    package internal(set) var heartbeat = Duration.milliseconds(250)
     var shareMode = ShareMode.alone
     var peers: [String: LimitsPeer] = [:]
     var followed: Followed?
@@ -345,6 +345,11 @@ package struct Limits: Sendable {
         for index in scopes[scope].limiterIndices { limiters[index].due += due }
         let pair = pair(upstream, provider, at: Instant(nanoseconds: 0))
         for index in pairs[pair].limiterIndices { limiters[index].due += due }
+    }
+
+    package mutating func configure(heartbeat: Duration, quorum: Int) {
+        self.heartbeat = heartbeat
+        self.quorum = quorum
     }
 }
 

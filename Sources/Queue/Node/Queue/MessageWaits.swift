@@ -1,0 +1,64 @@
+internal import Primitives
+internal import Routing
+internal import SMTP
+
+/// Why and until when a message's recipients wait, and what their next try must know. None of this is a frame of its own.
+extension Message {
+    mutating func wait(_ position: Int, until due: Instant) { recipients[position].state = .waiting(until: due) }
+
+    /// Keeps tries away from a recipient whose outcome is about to be written.
+    mutating func suspend(_ position: Int) { recipients[position].state = .held }
+
+    mutating func wait(_ position: Int, forOpening opening: WallTime, _ now: Now) {
+        wait(position, until: now.instant + (opening - now.wall))
+        recipients[position].becomeDue(at: opening)
+        awaitsOpening = true
+    }
+
+    mutating func postpone(_ chosen: [UInt32], until due: Instant, _ reply: Reply, as delay: Recipient.Delay) {
+        undoTry(of: chosen, until: due)
+        for recipient in chosen {
+            recipients[Int(recipient)].lastReply = reply.description
+            recipients[Int(recipient)].delay = delay
+        }
+    }
+
+    mutating func blameDelay(on position: Int) { recipients[position].delay = .recipient }
+    mutating func markWarned() { hasWarned = true }
+
+    // MARK: Waiting for upstreams
+
+    mutating func awaitUpstreams(_ upstreams: Router.Mask) { awaited |= upstreams }
+    mutating func stopAwaitingUpstreams() { awaited = 0 }
+    mutating func setInUpstreamWaits(_ isListed: Bool) { isInUpstreamWaits = isListed }
+    mutating func setInStalledMessages(_ isListed: Bool) { isInStalledMessages = isListed }
+
+    mutating func stall(_ chosen: [UInt32], awaiting upstreams: Router.Mask) {
+        for recipient in chosen { recipients[Int(recipient)].state = .stalled }
+        isBacklog = true
+        stalledBy |= upstreams
+    }
+
+    mutating func endStall(at now: Instant) {
+        stalledBy = 0
+        for position in recipients.indices where recipients[position].state == .stalled {
+            uncountTry(of: position)
+            wait(position, until: now)
+        }
+    }
+
+    // MARK: Tries
+
+    mutating func match(routes: Router.Marks) { marks = routes }
+    mutating func countTry(of position: Int) { recipients[position].tries += 1 }
+    mutating func uncountTry(of position: Int) { recipients[position].tries -= 1 }
+
+    mutating func setGreylisting(_ greylisting: Greylisting?, of position: Int) {
+        recipients[position].greylisting = greylisting
+    }
+
+    /// Starts the time for which denied access causes no bounce, unless it is running.
+    mutating func beginGrace(of position: Int, at now: Instant) {
+        if recipients[position].accessRefused == nil { recipients[position].accessRefused = now }
+    }
+}

@@ -53,7 +53,7 @@ package struct Node: ~Copyable, Sendable {
 
     // The disk.
     var recovery = Recovery()
-    var damage = Damage()
+    var damage = DiskDamage()
     var diskSpace = DiskSpace()
     var diskWatch = DiskWatch()
     var diskStalls = DiskStalls()

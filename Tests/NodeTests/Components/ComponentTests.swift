@@ -1,5 +1,7 @@
+import Cluster
 import Journal
 import Primitives
+import Routing
 import SMTP
 
 @testable import Node
@@ -20,6 +22,20 @@ extension ComponentTests {
 
     func disk(_ node: String) -> ReplicaID { ReplicaID(node: node, disk: DiskID(ULID(high: 1, low: 3))) }
     func address(_ text: String) -> Address { Address(parsed: Array(text.utf8)) }
+
+    var configuration: NodeConfiguration {
+        NodeConfiguration(
+            cluster: "test", replica: disk("a"), hostname: "relay.example",
+            upstreams: [Upstream(name: "up", addresses: ["up.example:25"])], routes: [], seed: 1)
+    }
+
+    func makeCluster() -> ClusterNode { ClusterNode(settings: ClusterSettings(configuration), at: start) }
+
+    func makeRouter() -> Router {
+        Router(
+            upstreams: configuration.upstreams, routes: [], bounceUpstreams: [], settings: RoutingSettings(),
+            classifier: .standard, me: "a", start: 1)
+    }
 
     /// Adds a message with two recipients, both due at `start`.
     func addMessage(to queue: inout MessageQueue) -> MessageKey {

@@ -48,7 +48,8 @@ struct Recovery: Sendable {
     }
 
     mutating func planRepair(
-        of id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void, _ damage: inout Damage,
+        of id: JournalID, scan: ScanResult, readAgain: ((ScannedFrame) -> Void) throws -> Void,
+        _ damage: inout DiskDamage,
         _ configuration: NodeConfiguration, _ turn: Turn
     ) rethrows -> (Repair, salvaged: SalvageReport?) {
         guard let fault = scan.damage else { return (.none, nil) }

@@ -4,7 +4,7 @@ internal import Primitives
 internal import SMTP
 
 /// What is wrong with the journals on this disk, and the progress of salvaging them.
-struct Damage: Sendable {
+struct DiskDamage: Sendable {
     /// Descriptions of the damage, shown by `status`.
     private var reports: [String] = []
     /// When a peer last showed that this node's disk had gone back to an earlier state.

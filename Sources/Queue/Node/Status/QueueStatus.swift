@@ -118,7 +118,9 @@ extension Node {
                 let overdue = Dictionary(uniqueKeysWithValues: router.overdueUpstreams(of: message).map { ($0, 1) })
                 status.addKept(1, bytes: message.size, overdue: overdue)
             }
-            guard message.unfinished > 0, message.isCommitted, listed.contains(message.journal) else { return }
+            // A bounce counts before its commit, because the message that it replaces has stopped counting.
+            let isQueued = message.isCommitted || message.concerns != nil
+            guard message.unfinished > 0, isQueued, listed.contains(message.journal) else { return }
             guard !message.isCancelled else {
                 cancelled += 1
                 return

@@ -26,6 +26,8 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
     /// The scan of a journal after a crash, and the salvage of a damaged one.
     case journal
     case configuration
+    /// A configuration file that `baton setup` changes.
+    case editing
     /// Requests to send mail, as JSON and as forms.
     case json
     case form
@@ -63,6 +65,7 @@ package enum FuzzTarget: String, CaseIterable, Sendable {
         case .history: try fuzzHistoryCopy(bytes)
         case .journal: try fuzzJournal(bytes)
         case .configuration: try fuzzConfiguration(bytes)
+        case .editing: try fuzzConfigurationEdits(bytes)
         case .json: try fuzzJSON(bytes)
         case .form: try fuzzForm(bytes)
         case .signature: try fuzzSignature(bytes)

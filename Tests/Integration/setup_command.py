@@ -3,21 +3,40 @@
 
 import base64
 import json
+import os
 import re
+import ssl
 import subprocess
 from pathlib import Path
 
-from support import BATON, ROOT, Stage, Upstream, certificate, check, command, equal, main, submit, until, write_file
+from event_support import request
+from releases import RELEASES, released_program
+from support import (
+    BATON,
+    ROOT,
+    Stage,
+    Upstream,
+    certificate,
+    check,
+    command,
+    equal,
+    free_port,
+    main,
+    submit,
+    until,
+    write_file,
+)
 from tiers import declare
+from tutorial_support import SYSTEMCTL
 
 MEMBER = "--hosts a.example,b.example,c.example --node b.example --upstream old.example:587"
 
 
-def setup(stage, words, status=0, typed=""):
-    done = subprocess.run([BATON, "setup", "--directory", stage.directory, *words.split()], input=typed,
+def setup(stage, words, status=0, typed="", program=BATON):
+    done = subprocess.run([program, "setup", "--directory", stage.directory, *words.split()], input=typed,
                           capture_output=True, text=True, check=False)
     equal(done.returncode, status, f"setup {words} ({done.stderr})")
-    return done.stderr if status else done.stdout
+    return done.stderr if status else done.stdout + done.stderr
 
 
 def files(stage):
@@ -49,16 +68,21 @@ def refusals():
     with Stage() as stage, Stage() as other:
         setup(stage, f"{MEMBER} --user me --password-file {write_file(stage, 'password', 'secret')}")
         text, secret = files(stage)
-        invitation = re.search(r"baton setup (\S+)", setup(other, MEMBER))[1]
+        invitation = re.search(r"baton setup (ey\S+)", setup(other, MEMBER))[1]
         for words, status in (
             (invitation, 1), ("--node a.example", 1), ("--relay-from invalid", 1), ("--upstream new.example:587", 2),
             (f"{invitation} --replace --node a.example --relay-from invalid", 1),
         ):
             setup(stage, words, status)
             equal(files(stage), [text, secret], words)
-        for edited in (text.replace("smtp: {", "smtp: { maximumRecipients: 500,"), text + "// a note\n", "{"):
+        own_invitation = re.search(r"baton setup (ey\S+)", setup(stage, MEMBER))[1]
+        for edited, words, reason in (
+            (text.replace("smtp: {", "smtp: { maximumRecipients: 500,"), own_invitation, "smtp.maximumRecipients"),
+            (text.replace("user:", "serverName: 'old', user:"), "--upstream new.example:587 --user me", "serverName"),
+            ("{", "--port 25", "line 1"), ("{ smtp: 1 }", "--port 25", "smtp: line 1: expected an object"),
+        ):
             write_file(stage, "baton.json5", edited)
-            setup(stage, "--upstream old.example:465", 1)
+            check(reason in setup(stage, words, 1), f"{reason} is not named")
             equal(files(stage), [edited, secret], "an edited file")
         setup(stage, f"{invitation} --replace --node b.example")
         equal(files(stage)[1], files(other)[1], "the secret after --replace")
@@ -85,7 +109,7 @@ def providers():
             text = Path(stage.directory, "baton.json5").read_text()
             equal([part for part in [*expected, 'tls: "verify"'] if part not in text], [], f"missing for {words}")
             changed = setup(stage, "--relay-from 10.0.0.20 --dry-run")
-            equal(changed.partition("upstreams")[2], text.partition("upstreams")[2], f"the upstream of {words}")
+            check(text.partition("upstreams")[2] in changed, f"the upstream of {words} has changed")
         for words in (
             "--provider ses", f"--provider ses --region x/y {password}", f"--provider mailgun {password}",
             "--provider other", "--provider postmark", "--provider sendgrid", "--region eu", oauth,
@@ -109,7 +133,7 @@ def providers():
 
 
 def former_presets():
-    """a file with the provider's settings of an earlier version counts as unedited, and gets the present ones"""
+    """the provider's settings of an earlier version are renewed, unless they were edited"""
     with Stage() as stage:
         login = f"--user me --password-file {write_file(stage, 'secret', 'secret')}"
         for provider, former in {
@@ -117,13 +141,12 @@ def former_presets():
             "microsoft365": 'maximumConnections: 3, rate: ["30 messages/m", "10000/d"], nullSender: false',
             "google": 'maximumRecipients: 100, rate: ["2000 messages/d", "10000/d"]',
         }.items():
-            setup(stage, f"--provider {provider} {login}")
-            file = Path(stage.directory, "baton.json5")
-            present = file.read_text()
-            file.write_text(re.sub(r"(?s)    maximum.*(?=,\n    user:)", f"    {former}", present))
-            check(file.read_text() != present, f"the settings of {provider} are unchanged")
-            setup(stage, f"--provider {provider} {login}")
-            equal(file.read_text(), present, f"the file for {provider}")
+            setup(stage, f"--provider {provider} {login} --replace")
+            present = Path(stage.directory, "baton.json5").read_text()
+            for settings, is_renewed in (former, True), (re.sub(r"\d+", "7", former, count=1), False):
+                write_file(stage, "baton.json5", re.sub(r"(?s)maximum.*(?=,\s+user:)", settings, present))
+                said = setup(stage, f"--provider {provider} {login}")
+                equal("/24h" in said or "X-PM-KeepID" in said, is_renewed, f"renewal of {settings}")
 
 
 def invitations():
@@ -131,7 +154,7 @@ def invitations():
     with Stage() as stage, Stage() as other:
         secret = write_file(stage, "secret", "secret")
         said = setup(stage, f"--hosts a.test,b.example --node a.test --provider sendgrid --password-file {secret}")
-        invitation = re.search(r"baton setup (\S+)", said)[1]
+        invitation = re.search(r"baton setup (ey\S+)", said)[1]
         check('"30MB"' in setup(other, f"{invitation} --node b.example --dry-run"), "the limits are missing")
         plan = json.loads(base64.b64decode(invitation))
         del plan["provider"]
@@ -143,7 +166,7 @@ def deployment():
     with Stage() as stage, Stage() as other:
         pem, key = certificate(other)
         setup(stage, f"{MEMBER} --balancer 10.0.0.8,10.0.0.9")
-        check("--public-name" in setup(stage, "--services api", 2), "a service without a certificate")
+        check("--public-name" in setup(stage, "--services tracking", 2), "a service without a certificate")
         setup(stage, f"--public-name mail.example.com --certificate-file {pem} --key-file {key}")
         plain = files(stage)
         login = "--user me --password-file -"
@@ -152,7 +175,8 @@ def deployment():
                          "--services submission,api,tracking,dashboard", typed=f"password {region}\nkey\n")
         check('upstreams: ["first", "mailgun"], fallback: ["mailgun-2"]' in files(stage)[0], "the route is missing")
         check("https://mail.example.com:7443/feedback/mailgun-2" in said, f"the URL is missing: {said}")
-        ports = set(re.findall(r"(?m)^ +(\d+) ", said))
+        check("7400" not in said and "dashboard:" not in said, f"ports or URLs are repeated: {said}")
+        ports = set(re.findall(r"(?m)^ +(\d+) ", setup(stage, "--print ports")))
         equal(ports, {"2525", "587", "8025", "443", "7443", "7480", "7481", "7400"}, "ports")
 
         def contents():
@@ -232,7 +256,140 @@ def joining():
         submit(a.start(), b"Subject: joined\r\n\r\nx\r\n")
         upstream.find(b"joined")
         equal(command(b, "audit", "--json").stdout.count('"invitation"'), 1, "copies in the audit log")
+        check("baton config apply" in setup(new, "--bounce-from b@example.com"), "a shared change")
+        check("on the others too" in setup(new, "--services dashboard"), "a local change")
         a.kill()
 
 
-main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining)
+HAND_WRITTEN = """// Ours, says André
+{
+	node: { name: 'mine', dataDirectory: '/nonexistent' },
+	smtp: { hostname: 'old.example', /* ticket 7 */ maximumRecipients: 500,
+		listeners: [{ address: '10.0.0.1:2525', malformed: 'reject' }],
+		relayFrom: [
+			'10.0.0.20' // the printer
+		] },
+	upstreams: [
+		{ name: 'a', address: 'a.example:25', user: 'me', passwordFile: 'relay.password', weight: 3 }, // cheap
+		{ name: 'b', address: ['b.example:25', 'b2.example:25'] },
+	],
+	routes: [{ senderDomain: 'b.example', upstreams: 'b' }, { upstreams: 'a', fallback: [['b']] }],
+	rewrite: [{ remove: 'X-Mailer' }],
+	api: { listen: '127.0.0.1:9000' }
+}
+"""
+
+
+def changes(said):
+    return re.findall(r"(?m)^    ([-+] .*)", said)
+
+
+def hand_edits():
+    """each option changes only its own settings in a hand-written file, and undoing them restores every byte"""
+    for original in HAND_WRITTEN.encode("latin-1"), HAND_WRITTEN.replace("\n", "\r\n").encode("utf-8-sig"):
+        with Stage() as stage:
+            file, password = Path(stage.directory, "baton.json5"), write_file(stage, "relay.password", "for a")
+            file.write_bytes(original)
+            check("is unchanged" in setup(stage, "--hostname old.example --upstream b2.example:25"), "a change")
+            said = setup(stage, "--port 25 --relay-from 10.0.0.20,10.0.0.21 --services dashboard "
+                         "--force-sender @x.example --upstream c.example:587 --role fallback --user c "
+                         "--password-file -", typed="for c\n")
+            expected = {
+                '+ smtp.listeners[1].address: "10.0.0.1:25"', '+ smtp.listeners[1].malformed: "reject"',
+                '+ smtp.relayFrom: ["10.0.0.20", "10.0.0.21"]', '+ routes[1].fallback[1]: ["relay"]',
+                '+ admin.listen: "127.0.0.1:7480"', "+ rewrite[0].continue: true", '+ rewrite[1].remove: "X-Mailer"',
+            }
+            equal(expected - set(changes(said)), set(), f"changes that are missing in {said}")
+            check("api stays on" in said, said)
+            equal(Path(password).read_text(), "for a", "the other upstream's password")
+            check("routes[0]" in setup(stage, "--upstream b.example:25 --role none", 1), "a route loses its upstream")
+            setup(stage, "--remove-port 25 --relay-from 10.0.0.20 --services= --force-sender= "
+                  "--upstream c.example:587 --role none")
+            equal(file.read_bytes(), original, "the file")
+
+
+@declare(needs="released")
+def released_files():
+    """the files and invitations of released versions keep working, and these versions accept today's invitation"""
+    for commit in list(RELEASES)[1:]:
+        with Stage() as stage, Stage() as other:
+            program = released_program(stage, commit)
+            words = f"{MEMBER} --balancer 10.0.0.9 --data {stage.directory}/d"
+            invitation = re.search(r"baton setup (ey\S+)", setup(stage, words, program=program))[1]
+            text, secret = files(stage)
+            for start in text, text.replace("smtp: {", "smtp: { maximumRecipients: 500, // ours"):
+                write_file(stage, "baton.json5", start)
+                setup(stage, "--upstream new.example:587")
+                equal(files(stage), [start.replace("old.example", "new.example"), secret], f"the files of {commit}")
+            setup(other, f"{invitation} --node a.example")
+            invitation = re.search(r"baton setup (ey\S+)", setup(other, "--hosts a.example,b.example,c.example"))[1]
+            Path(stage.directory, "baton.json5").unlink()
+            setup(stage, f"{invitation} --node b.example --data {stage.directory}/d", program=program)
+            equal(files(stage), [text, secret], f"what {commit} makes of the invitation")
+
+
+@declare(needs="fixed-ports")
+def one_machine():
+    """a host name, port, CA file, forced senders, dashboard and API work without an edit, a certificate or a warning"""
+    with Stage() as stage, Stage() as other:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        pem, key = certificate(other)
+        context.load_cert_chain(pem, key)
+        upstream, node = Upstream(stage, tls=context), stage.node([])
+        node.path = f"{stage.directory}/baton.json5"
+        words = f"--upstream 127.0.0.1:{upstream.port} --ca-file {pem} --data {node.data}"
+        check("--server-name" in setup(stage, words, 2), "a certificate cannot be verified without a name")
+        said = setup(stage, f"{words} --server-name localhost --hostname relay.example.com --port {node.port} "
+                     "--remove-port 2525 --force-sender all@example.com --services dashboard,api")
+        check("warning" not in said and "dashboard: http://127.0.0.1:7480" in said and "baton serve" in said, said)
+        node.start()
+        equal([request(7480, "GET", "/").status, request(8025, "POST", "/api/v1/messages").status], [200, 401], "HTTP")
+        for client, sender in ("10.0.0.20", "all@example.com"), ("127.0.0.1", "scans@example.com"):
+            check("baton reload" in setup(stage, f"--force-sender scans@example.com --client {client}"), "no next step")
+            equal(command(node, "reload").returncode, 0, "the reload")
+            submit(node, f"From: Printer <p@printer.lan>\r\nSubject: for {client}\r\n\r\nx\r\n".encode())
+            mail = upstream.find(f"Subject: for {client}".encode())
+            equal(mail.sender, sender, "the envelope sender")
+            check(f"Printer <{sender}>".encode() in mail.content, "From is not rewritten")
+            check(b"by relay.example.com" in mail.content, "the host name is not in Received")
+        said = setup(stage, f"--upstream 127.0.0.1:{free_port()} --role fallback")
+        check('+ routes[0].fallback: ["relay"]' in said, said)
+        public = f"--public-name localhost --certificate-file {pem} --key-file {key}"
+        said = setup(stage, public)
+        check("0.0.0.0" not in said and "smtp.hostname" not in said, f"a certificate changes too much: {said}")
+        check('+ admin.listen: "0.0.0.0:7480"' in setup(stage, f"{public} --services dashboard"), "still on loopback")
+        setup(stage, "--hostname localhost.localdomain")
+        check('+ smtp.hostname: "m.example"' in setup(stage, "--public-name m.example"), "the public name is not used")
+
+
+PACKAGED_MACHINE = f"""
+for directory in /run /var/lib /var/spool; do mount -t tmpfs none $directory; done
+mkdir /run/upper /run/work /var/lib/baton
+mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
+rm -rf /etc/baton /etc/baton-sendmail.conf /etc/resolv.conf
+echo nameserver 127.0.0.1 >/etc/resolv.conf
+install -D '{ROOT}/ops/packaging/baton.json5' /etc/baton/baton.json5
+trap 'systemctl stop baton' EXIT
+systemctl start baton
+"""
+
+
+@declare(needs="root fixed-ports")
+def calm_start():
+    """the package's node becomes the first of a cluster, and setup prints nothing alarming"""
+    with Stage() as stage:
+        write_file(stage, "systemctl", SYSTEMCTL, 0o755)
+        Path(stage.directory, "baton").symlink_to(Path(BATON).resolve())
+        script = f"""{PACKAGED_MACHINE}
+            baton setup --hosts 127.0.0.1,127.0.0.2,127.0.0.3 --upstream 127.0.0.1:{Upstream(stage).port} --port 25
+            baton setup --relay-from 10.0.0.20 --start"""
+        done = subprocess.run(["unshare", "--mount", "sh", "-ec", script], input="", text=True, check=False,
+                              env=os.environ | {"PATH": f"{stage.directory}:{os.environ['PATH']}"},
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        said = done.stdout
+        check(done.returncode == 0 and "had no mail" in said and "started the node" in said, said)
+        equal(re.findall(r"warning:|degraded|mv /|WARN +\S+ +name", said), [], f"alarming words in {said}")
+
+
+main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining, hand_edits, released_files,
+     one_machine, calm_start)

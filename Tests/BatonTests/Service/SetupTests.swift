@@ -1,3 +1,4 @@
+import Primitives
 import Relay
 import TestSupport
 import Testing
@@ -7,19 +8,26 @@ import Testing
 
 @Suite("baton setup", .timeLimited)
 struct SetupTests {
-    private func plan() -> ClusterPlan {
-        var plan = ClusterPlan()
-        plan.hosts = ["a.example.com", "10.0.0.2", "c.example.com"]
-        plan.upstreams = [UpstreamPlan(name: "first", address: "smtp.example.com:587")]
-        return plan
+    private let hosts = ["a.example.com", "10.0.0.2", "c.example.com"]
+
+    private func member(_ words: String...) throws -> SetupOptions {
+        var options = SetupOptions(
+            arguments: try Arguments(words, setupCommands.flatMap(\.options)), directory: "/nonexistent",
+            file: try SetupTemplate.relay(isMember: true, hostname: "b.example.com"))
+        try ClusterPlan(hosts: hosts, host: "10.0.0.2").write(to: &options.file, directory: options.directory)
+        try options.apply()
+        return options
     }
 
-    @Test("an invitation contains the whole plan or none of it; other text is refused")
+    @Test("an invitation contains all settings or none; other text is refused")
     func invitation() throws {
-        var plan = plan()
-        #expect(try Invitation(text: Invitation(hosts: plan.hosts, secret: "s", plan: plan).text).plan == plan)
-        plan.services = [.api]
-        #expect(try Invitation(text: Invitation(hosts: plan.hosts, secret: "s", plan: plan).text).plan == nil)
+        var options = try member("--upstream", "smtp.example.com:465", "--relay-from", "10.0.0.20")
+        var (full, plain) = (Invitation(hosts: hosts, secret: "s"), Invitation(hosts: hosts, secret: "s"))
+        try full.includeSettings(of: options)
+        #expect(try Invitation(text: full.text).configuration(for: member()).bytes == options.file.bytes)
+        try options.file.set("upstreams.0.weight", to: 2)
+        try plain.includeSettings(of: options)
+        #expect(!plain.hasSettings)
         for text in ["", "rubbish", "e30=", Invitation(hosts: [], secret: "").text] {
             #expect(throws: UsageError.self) { try Invitation(text: text) }
         }
@@ -27,66 +35,30 @@ struct SetupTests {
 
     @Test("what it writes is a configuration of that host, whatever was typed")
     func configuration() throws {
-        var plan = plan()
-        plan.upstreams[0].user = #"a "quoted" \\ user"#
-        plan.upstreams[0].passwordFile = "/etc/baton/password"
-        plan.relayFrom = ["10.0.0.0/8"]
-        let text = plan.configuration(of: "10.0.0.2", hostname: "b.example.com", directory: "/etc/baton", data: "/data")
-        let reading = Configuration.read(Array(text.utf8))
-        // Files that are not on this machine apart.
-        #expect(reading.errors.allSatisfy { $0.description.contains("File") })
-        #expect(text.contains(#"name: "node-10-0-0-2""#) && text.contains(#"advertise: "10.0.0.2:7400""#))
-        #expect(text.contains(#"user: "a \"quoted\" \\\\ user""#))
-        let alone = ClusterPlan().configuration(
-            of: nil, hostname: "a.example.com", directory: "/etc/baton", data: "/data")
-        let single = Configuration.read(Array(alone.utf8))
-        #expect(single.errors == [] && single.configuration?.cluster.listen == nil)
-        #expect(single.configuration?.upstreams.isEmpty == true)
-        #expect(single.configuration?.senderReputation.policy == .hold)
+        let user = #"a "quoted" \\ user"#
+        let file = try member("--upstream", "smtp.example.com:587", "--user", user, "--password-file", "p").file
+        let configuration = try #require(Configuration.read(file.bytes).configuration)
+        #expect(configuration.node.name == "node-10-0-0-2" && file.string("cluster.advertise") == "10.0.0.2:7400")
+        #expect(configuration.upstreams.first?.login?.user == user)
+        #expect(configuration.senderReputation.policy == .hold)
     }
 
-    @Test("a file written by version 0.1.0 is recognised, unless an operator changed a comment")
-    func earlierFile() throws {
-        let text = """
-            // Written by baton setup. All settings: baton config example
-            {
-              node: { name: "baton", dataDirectory: "/data" },
-              smtp: {
-                hostname: "a.example.com",
-                listeners: [{ address: "0.0.0.0:2525", tls: "off", proxyProtocol: ["10.0.0.9"] }],
-                relayFrom: ["127.0.0.0/8", "::1"],
-              },
-              upstreams: [],  // until there is one, each message is refused with 451
-              health: { listen: "0.0.0.0:7481" },  // what the balancer asks
-            }
-
-            """
-        let existing = try #require(ExistingConfiguration(text, directory: "/etc/baton"))
-        #expect(existing.plan.balancer == "10.0.0.9")
-        let current = existing.plan.configuration(
-            of: nil, hostname: "a.example.com", directory: "/etc/baton", data: "/data")
-        #expect(!current.contains("451") && !current.contains("senderReputation"))
-        #expect(ExistingConfiguration(current, directory: "/etc/baton") == existing)
-        for edited in [text + "// a note\n", text.replacing("balancer asks", with: "balancer asks, says Ann")] {
-            #expect(ExistingConfiguration(edited, directory: "/etc/baton") == nil)
-        }
-    }
-
-    @Test("the packaged file is a placeholder, whatever its comments say")
+    @Test("the packaged file is a placeholder, and only the operator's comments are kept from it")
     func packagedFile() throws {
         let text = try repositoryFile("ops/packaging/baton.json5")
-        #expect(ExistingConfiguration.isPlaceholder(text))
-        #expect(ExistingConfiguration.isPlaceholder(text.replacing("// ", with: "// earlier wording ")))
-        #expect(!ExistingConfiguration.isPlaceholder(text.replacing("2525", with: "25")))
+        for placeholder in [text + "// mine", "// mine"] {
+            let existing = try ExistingConfiguration(Array(placeholder.utf8))
+            var new = try ConfigurationEditor(Array("{}".utf8))
+            try existing.copyComments(to: &new)
+            #expect(existing.isPlaceholder && String(decoding: new.bytes, as: UTF8.self) == "{}\n// mine\n")
+        }
+        #expect(try !ExistingConfiguration(Array(text.replacing("2525", with: "25").utf8)).isPlaceholder)
     }
 
     @Test("behind a balancer a node listens to it, and tells it whether it is ready")
-    func balancer() {
-        var plan = plan()
-        plan.balancer = "10.0.0.9"
-        let text = plan.configuration(of: "10.0.0.2", hostname: "b.example.com", directory: "/etc/baton", data: "/data")
-        let configuration = Configuration.read(Array(text.utf8)).configuration
-        #expect(text.contains(#"0.0.0.0:2525", tls: "off", proxyProtocol: ["10.0.0.9"]"#))
-        #expect(configuration?.health.listen != nil)
+    func balancer() throws {
+        let file = try member("--balancer", "10.0.0.9").file
+        #expect(file.has("smtp.listeners.0", ["address": "0.0.0.0:2525", "tls": "off", "proxyProtocol": ["10.0.0.9"]]))
+        #expect(Configuration.read(file.bytes).configuration?.health.listen != nil)
     }
 }

@@ -5,7 +5,7 @@ internal import Routing
 
 /// The external setup that a configuration needs: a load balancer, open ports, and URLs to enter in other services.
 struct Deployment {
-    private let configuration: Configuration
+    let configuration: Configuration
     private let publicName: String
 
     init(_ path: String) throws {
@@ -14,27 +14,37 @@ struct Deployment {
             throw CommandFailure("\(path): \(reading.errors.map(\.description).joined(separator: "; "))")
         }
         configuration = loaded
-        publicName =
-            ClusterPlan.publicName(in: String(decoding: try FileContent.require(path), as: UTF8.self)) ?? "HOST"
+        publicName = try ConfigurationEditor(FileContent.require(path)).publicName ?? "HOST"
     }
 
     func text(of topic: String) throws -> String {
         switch topic {
-        case "haproxy": try haproxy()
-        case "ports": ports
-        case "urls": urls
-        case "invitation": try invitation()
+        case "haproxy": return try haproxy()
+        case "ports": return section("TCP ports to open", ports)
+        case "urls": return section("URLs", urls)
+        case "invitation":
+            guard let invitation = try invitation() else {
+                throw CommandFailure("an invitation needs cluster.peers and a secret that is text; see --hosts")
+            }
+            return invitation.text + "\n"
         default: throw UsageError("--print: expected haproxy, ports, urls or invitation, got \(topic)")
         }
     }
 
-    private func invitation() throws -> String {
+    /// The ports and URLs that an earlier deployment did not have.
+    func summary(since former: Deployment?) -> String {
+        let known = former.map { $0.ports + $0.urls } ?? []
+        return section("TCP ports to open", ports.filter { !known.contains($0) })
+            + section("URLs", urls.filter { !known.contains($0) })
+    }
+
+    func invitation() throws -> Invitation? {
         let cluster = configuration.cluster
         guard !cluster.peers.isEmpty, let bytes = try cluster.readSecrets().first,
             let secret = String(validating: bytes, as: UTF8.self)
-        else { throw CommandFailure("an invitation needs cluster.peers and a secret that is text; see --hosts") }
+        else { return nil }
         let hosts = cluster.peers.map { ClusterPlan.entry($0.description) }
-        return Invitation(hosts: hosts, secret: secret, cluster: cluster.name).text + "\n"
+        return Invitation(hosts: hosts, secret: secret, cluster: cluster.name)
     }
 
     private var balanced: [HostPort] {
@@ -44,7 +54,7 @@ struct Deployment {
         configuration.httpListeners.filter { !$0.address.isLoopback && $0.name != "health" }
     }
 
-    var ports: String {
+    private var ports: [String] {
         let clients = ["feedback": "the internet", "tracking": "the internet", "admin": "operators"]
         let smtp = configuration.smtp.listeners.filter { !$0.address.isLoopback }.map { ("smtp", $0.address) }
         var lines = (smtp + services.map { ($0.name, $0.address) }).map { name, address in
@@ -58,18 +68,21 @@ struct Deployment {
         if let cluster = configuration.cluster.listen { lines.append("\(cluster.port) (cluster): between the nodes") }
         for upstream in configuration.upstreams {
             let targets = upstream.addresses.compactMap(HostPort.init(text:))
-            for target in targets.isEmpty ? [HostPort(host: "the internet", port: upstream.port)] : targets {
+            for target in targets.isEmpty ? [HostPort(host: "the internet", port: upstream.port)] : targets
+            where !target.isLoopback {
                 lines.append("\(target.port) (delivery): from the nodes to \(target.host)")
             }
             if case .oauth = upstream.login?.secret { lines.append("443 (OAuth): from the nodes to \(upstream.name)") }
             if upstream.feedback?.form == .ses { lines.append("443 (feedback): from the nodes to Amazon SNS") }
         }
-        return section("TCP ports to open", lines)
+        return lines
     }
 
-    var urls: String {
+    private var urls: [String] {
         func url(_ listen: HostPort?, _ certificate: String?, login: String = "") -> String? {
-            listen.map { "http\(certificate == nil ? "" : "s")://\(login)\(publicName):\($0.port)" }
+            guard let listen else { return nil }
+            let address = listen.isLoopback ? listen : HostPort(host: publicName, port: listen.port)
+            return "http\(certificate == nil ? "" : "s")://\(login)\(address)"
         }
         let (feedback, api, admin) = (configuration.feedback, configuration.api, configuration.admin)
         var lines = configuration.upstreams.filter { $0.feedback != nil }.map { upstream in
@@ -82,7 +95,7 @@ struct Deployment {
         lines.append(url(api.listen, api.certificateFile).map { "sending API: \($0)" })
         lines.append(configuration.tracking.url.map { "tracking links: \($0)" })
         lines.append(url(admin.listen, admin.certificateFile).map { "dashboard: \($0)\(token)" })
-        return section("URLs", lines.compactMap(\.self))
+        return lines.compactMap(\.self)
     }
 
     private func section(_ title: String, _ lines: [String]) -> String {

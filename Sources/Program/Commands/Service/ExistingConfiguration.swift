@@ -1,85 +1,80 @@
-internal import FoundationEssentials
+internal import Configuration
+internal import Primitives
 
-/// The inputs from which `baton setup` wrote a configuration file.
-struct ExistingConfiguration: Equatable {
-    var plan = ClusterPlan()
-    var host: String?
-    var hostname: String
-    var data: String
+/// The file that `baton setup` finds. It tells the operator's edits from what Baton wrote, for the cases in which setup starts
+/// a new file: the package's placeholder, joining a cluster, and converting Postfix.
+struct ExistingConfiguration {
+    let file: ConfigurationEditor
 
-    /// Nil unless the recovered inputs regenerate the same text, which proves that a rewrite loses no setting or comment.
-    init?(_ text: String, directory: String) {
-        let decoder = JSONDecoder()
-        decoder.allowsJSON5 = true
-        guard let file = try? decoder.decode(File.self, from: Data(text.utf8)) else { return nil }
-        hostname = file.smtp.hostname
-        data = file.node.dataDirectory
-        host = file.cluster.map { ClusterPlan.entry($0.advertise) }
-        plan.zone = file.node.zone ?? ""
-        plan.hosts = file.cluster?.peers.map(ClusterPlan.entry) ?? []
-        plan.upstreams = file.upstreams.map {
-            UpstreamPlan(
-                name: $0.name, address: $0.address.first ?? "", user: $0.user ?? "",
-                passwordFile: $0.passwordFile ?? "", oauth: $0.oauth,
-                feedback: $0.feedback?.first { $0.key != "type" }?.value,
-                isFallback: file.routes?.first?["fallback"]?.contains($0.name) == true)
+    init(_ bytes: [UInt8]) throws(ConfigurationProblem) {
+        // The first form is valid only if the file has nothing but comments.
+        if let empty = try? ConfigurationEditor(bytes + "\n{}".utf8) {
+            file = empty
+        } else {
+            file = try ConfigurationEditor(bytes)
         }
-        plan.bounceFrom = file.delivery?["bounces"]?["from"] ?? ""
-        plan.publicName = ClusterPlan.publicName(in: text) ?? ""
-        let sections: [ClusterPlan.Service: _] = [.api: file.api, .tracking: file.tracking, .dashboard: file.admin]
-        plan.services = Set(sections.compactMapValues(\.self).keys)
-        if file.smtp.listeners.count > 1 { plan.services.insert(.submission) }
-        plan.senderPolicy = file.senderReputation?["policy"]
-        plan.relayFrom = Array(file.smtp.relayFrom.dropFirst(ClusterPlan.loopback.count))
-        plan.balancer = file.smtp.listeners.first?.proxyProtocol?.joined(separator: ",") ?? ""
-        let rewritten = plan.configuration(of: host, hostname: hostname, directory: directory, data: data)
-        // Only setup's own comments may differ: a rewrite would lose those that an operator added.
-        let updated = Self.formerLines.reduce(text) { $0.replacing($1.key + "\n", with: $1.value + "\n") }
-        // Version 0.1.0 did not write `implicitTls`.
-        guard [rewritten, rewritten.replacing(ClusterPlan.implicitTLS, with: "")].contains(updated) else { return nil }
     }
-
-    /// The comments and providers' settings that earlier versions wrote, and their current form.
-    private static let formerLines = [
-        "// until there is one, each message is refused with 451": ClusterPlan.noUpstreamComment,
-        "// what the balancer asks": ClusterPlan.healthComment,
-        #"maximumMessageSize: "10MB", maximumRecipients: 50,"#: MailProvider.postmark.settings + ",",
-        #"maximumConnections: 3, rate: ["30 messages/m", "10000/d"], nullSender: false,"#:
-            MailProvider.microsoft365.settings + ",",
-        #"maximumRecipients: 100, rate: ["2000 messages/d", "10000/d"],"#: MailProvider.google.settings + ",",
-    ]
 
     /// Whether the file has no settings, or only those that the package installs (ops/packaging/baton.json5).
-    static func isPlaceholder(_ text: String) -> Bool {
-        var settings = ""
-        for line: Substring in text.split(whereSeparator: \.isNewline) {
-            let comment: Range<String.Index>? = line.firstRange(of: "//")
-            let code: Substring = line.prefix(upTo: comment?.lowerBound ?? line.endIndex)
-            for character in code where !character.isWhitespace { settings.append(character) }
-        }
-        let packaged = """
-            {node:{name:"baton",dataDirectory:"/var/lib/baton"},smtp:{hostname:"localhost.localdomain",\
-            listeners:[{address:"127.0.0.1:2525",tls:"off"}],relayFrom:["127.0.0.0/8"],},upstreams:[],}
-            """
-        return settings.isEmpty || settings == packaged
+    var isPlaceholder: Bool {
+        let listener: JSON = ["address": "127.0.0.1:2525", "tls": "off"]
+        let smtp: JSON = ["hostname": "localhost.localdomain", "listeners": [listener], "relayFrom": ["127.0.0.0/8"]]
+        let node: JSON = ["name": "baton", "dataDirectory": "/var/lib/baton"]
+        return file.keys("").isEmpty || file.has("", ["node": node, "smtp": smtp, "upstreams": JSON.list([])])
     }
 
-    private struct File: Decodable {
-        struct Node: Decodable { var dataDirectory: String, zone: String? }
-        struct Cluster: Decodable { var advertise: String, peers: [String] }
-        struct Listener: Decodable { var proxyProtocol: [String]? }
-        struct SMTP: Decodable { var hostname: String, listeners: [Listener], relayFrom: [String] }
-        struct Upstream: Decodable {
-            var name: String, address: [String], user: String?, passwordFile: String?, oauth: MailProvider.OAuth?
-            var feedback: [String: String]?
-        }
-
-        var node: Node
-        var cluster: Cluster?
-        var smtp: SMTP
-        var upstreams: [Upstream]
-        var routes: [[String: [String]]]?
-        var delivery: [String: [String: String]]?
-        var senderReputation, api, tracking, admin: [String: String]?
+    /// Appends the operator's comments to a new file that lacks them.
+    func copyComments(to new: inout ConfigurationEditor) throws {
+        let publicName = ConfigurationEditor.publicNameLabel + (file.publicName ?? "")
+        let known = Set(new.comments + (Self.ownComments + [publicName]).map { Array($0.utf8) })
+        for comment in file.comments where !known.contains(comment) { try new.addComment(comment) }
     }
+
+    /// The settings that no option of setup writes, and that a new file drops or changes.
+    func edits(lostIn new: ConfigurationEditor) -> [String] {
+        file.text.difference(to: new.text).compactMap { $0.removing(prefix: "- ")?.split(atFirst: ":")?.before }
+            .filter { !Self.isWrittenBySetup($0) }
+    }
+
+    private static func isWrittenBySetup(_ path: String) -> Bool {
+        let steps = path.replacing(/\[[^\]]*\]/, with: "").split(bytes: ".")
+        guard steps.count > 1 else { return true }
+        let provider = path.prefixMatch(of: /upstreams\[([^\]]*)\]/).flatMap { MailProvider(upstream: String($0.1)) }
+        let keys = ["listen", "certificateFile", "privateKeyFile"] + ownKeys[steps[0], default: []]
+        return provider?.settings[steps[1]] != nil || keys.contains(steps[1])
+            || keys.contains(steps.dropFirst().joined(separator: "."))
+    }
+
+    private static let ownKeys = [
+        "node": ["name", "dataDirectory", "zone"], "cluster": ["peers"],
+        "smtp": [
+            "hostname", "relayFrom", "listeners.address", "listeners.tls", "listeners.authentication",
+            "listeners.proxyProtocol",
+        ],
+        "upstreams": ["name", "address", "implicitTls", "user", "passwordFile", "oauth", "feedback"],
+        "routes": ["upstreams", "fallback"], "delivery": ["bounces.from"], "senderReputation": ["policy"],
+        "tracking": ["url"], "admin": ["tokenFile"],
+    ]
+
+    // The comments that released versions of setup and of the package wrote.
+    static let noUpstreamComments = [
+        "// until an upstream is configured, the node refuses SMTP connections",
+        "// until there is one, each message is refused with 451",
+    ]
+    static let healthComments = ["// for the load balancer's health checks", "// what the balancer asks"]
+    private static let ownComments =
+        noUpstreamComments + healthComments + [SetupTemplate.heading] + packageComments.split(bytes: "\n")
+    private static let packageComments = """
+        // After a change, run: baton config check /etc/baton/baton.json5, then systemctl restart baton
+        // After a change: baton config check /etc/baton/baton.json5, then systemctl restart baton
+        // Baton's default configuration: one node that accepts mail from this machine. For all settings, run: baton config example
+        // Baton, as it was installed: one node that takes mail from this machine. All settings: baton config example
+        // The servers to deliver through. Until one is configured, the node refuses SMTP connections.
+        // Where mail goes. Until there is one, each message is refused with 451 and stays with its client.
+        // port 25 is often taken by another server
+        // port 25 is often used by another server
+        // this machine's full name, as other servers are told
+        // this machine's fully qualified name, sent in EHLO
+        // { name: "provider", address: ["smtp.example.com:587"], user: "USER", passwordFile: "/etc/baton/provider.password" },
+        """
 }

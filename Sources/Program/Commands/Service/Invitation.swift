@@ -1,4 +1,6 @@
+internal import Configuration
 internal import FoundationEssentials
+internal import Primitives
 
 /// The data that a host needs to join a cluster. The operator copies it as base64-encoded JSON.
 struct Invitation: Codable, Equatable {
@@ -10,15 +12,8 @@ struct Invitation: Codable, Equatable {
     private var provider: MailProvider?, oauth: MailProvider.OAuth?
     private var relayFrom: [String]?, balancer: String?, senderPolicy: String?
 
-    /// Includes the plan's settings only if an invitation can represent all of them.
-    init(hosts: [String], secret: String, cluster: String? = nil, plan: ClusterPlan? = nil) {
+    init(hosts: [String], secret: String, cluster: String? = nil) {
         (self.hosts, self.secret, self.cluster) = (hosts, secret, cluster)
-        guard let plan else { return }
-        let (plain, first) = (self, plan.upstreams.first ?? UpstreamPlan())
-        (upstream, user, passwordFile) = (first.address, first.user, first.passwordFile)
-        (provider, oauth) = (first.provider, first.oauth)
-        (relayFrom, balancer, senderPolicy) = (plan.relayFrom, plan.balancer, plan.senderPolicy)
-        if self.plan != plan { self = plain }
     }
 
     init(text: String) throws(UsageError) {
@@ -34,14 +29,44 @@ struct Invitation: Codable, Equatable {
     // The invitation as base64-encoded JSON. The encoding cannot fail, because all values are strings.
     var text: String { ((try? JSONEncoder().encode(self)) ?? Data()).base64EncodedString() }
 
-    /// The settings in the invitation; nil if they must be fetched from a running node.
-    var plan: ClusterPlan? {
-        guard let upstream, let user, let passwordFile, let relayFrom, let balancer else { return nil }
-        let first = UpstreamPlan(
-            name: provider?.rawValue ?? "first", address: upstream, user: user, passwordFile: passwordFile, oauth: oauth
-        )
-        return ClusterPlan(
-            hosts: hosts, upstreams: upstream.isEmpty ? [] : [first], relayFrom: relayFrom, balancer: balancer,
-            senderPolicy: senderPolicy)
+    /// False if the settings must be fetched from a running node.
+    var hasSettings: Bool { upstream != nil }
+
+    var loginFiles: [String] {
+        [passwordFile, oauth?.clientSecretFile, oauth?.refreshTokenFile].compactMap(\.self).filter { !$0.isEmpty }
+    }
+
+    /// Includes the file's settings, but only if an invitation can represent all of them.
+    mutating func includeSettings(of options: SetupOptions) throws {
+        let file = options.file
+        var full = self
+        full.upstream = file.strings("upstreams.0.address").first ?? ""
+        full.user = file.string("upstreams.0.user") ?? ""
+        full.passwordFile = file.string("upstreams.0.passwordFile") ?? ""
+        full.provider = options.upstreamNames.first.flatMap(MailProvider.init(rawValue:))
+        full.oauth = try file["upstreams.0.oauth"].map {
+            try JSONDecoder().decode(MailProvider.OAuth.self, from: Data($0.bytes))
+        }
+        (full.relayFrom, full.balancer) = (options.relayNetworks, options.balancers.joined(separator: ","))
+        full.senderPolicy = file.string("senderReputation.policy")
+        guard Set(file.keys("cluster")) == ["listen", "advertise", "peers", "secretFiles"],
+            try full.configuration(for: options).text.difference(to: file.text).isEmpty
+        else { return }
+        self = full
+    }
+
+    /// A new file with the invitation's settings, for the host that `own` describes.
+    func configuration(for own: SetupOptions) throws -> ConfigurationEditor {
+        var options = own
+        options.file = try SetupTemplate.relay(for: own.file)
+        if let upstream, !upstream.isEmpty {
+            let path = try options.addUpstream(provider?.rawValue ?? "first", at: upstream, provider)
+            try options.file.update("\(path).user", user)
+            if user != "" { try options.file.update("\(path).passwordFile", passwordFile) }
+            if let oauth { try options.file.setMembers("\(path).oauth", oauth.settings) }
+        }
+        try options.applyAccess(relayFrom: relayFrom, balancers: balancer?.listItems)
+        try options.file.update("senderReputation.policy", senderPolicy ?? "")
+        return options.file
     }
 }

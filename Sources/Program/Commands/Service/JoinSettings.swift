@@ -46,9 +46,9 @@ package struct JoinSettings: Codable, Sendable {
 
     /// Fetches the settings from the first invited node that sends them. Returns this host's configuration and accompanying files.
     ///
-    /// - Parameter own: Builds this host's local configuration, including the given sections.
-    static func fetch(_ invitation: Invitation, hostname: String, directory: String, own: ([String]) -> String)
-        async throws -> (text: String, files: [String: [UInt8]])
+    /// - Parameter own: The file with this host's identity and host name.
+    static func fetch(_ invitation: Invitation, for own: ConfigurationEditor, directory: String)
+        async throws -> (text: [UInt8], files: [String: [UInt8]])
     {
         let secrets = try ClusterSecrets([Array(invitation.secret.utf8)], cluster: invitation.cluster ?? "baton")
         var failures: [String] = []
@@ -61,14 +61,14 @@ package struct JoinSettings: Codable, Sendable {
                     continue
                 }
                 let theirs = try ConfigurationText(Array(offer.text))
-                let ours = try ConfigurationText(Array(own(offer.localSections(hostname, local)).utf8))
+                let ours = try SetupTemplate.file(for: own, sections: offer.localSections(own.hostname, local)).text
                 var files: [String: [UInt8]] = [:]
                 for file in theirs.namedFiles {
                     guard let name = file.name(in: directory) else { continue }
                     if file.isLocal, unreadable("\(directory)/\(name)") == nil { continue }
                     files[name] = offer.files[name].map(Array.init)
                 }
-                return (String(decoding: try ours.adoptingSharedSettings(of: theirs).bytes, as: UTF8.self), files)
+                return (try ours.adoptingSharedSettings(of: theirs).bytes, files)
             } catch {
                 failures.append("\(node): \(error)")
             }

@@ -11,7 +11,17 @@ enum MailProvider: String, CaseIterable, Codable {
         var clientSecretFile: String
         var scope: String?
         var refreshTokenFile: String?
+
+        var settings: JSON {
+            [
+                "tokenUrl": tokenUrl, "clientId": clientId, "clientSecretFile": clientSecretFile, "scope": scope,
+                "refreshTokenFile": refreshTokenFile,
+            ]
+        }
     }
+
+    /// The provider after which setup has named an upstream: `ses`, `ses-2`.
+    init?(upstream name: String) { self.init(rawValue: name.replacing(/-[0-9]+$/, with: "")) }
 
     static let names = allCases.map(\.rawValue).joined(separator: ", ")
     static let oauthOptions = ["tenant", "client-id", "client-secret-file", "refresh-token-file"]
@@ -35,21 +45,33 @@ enum MailProvider: String, CaseIterable, Codable {
     }
 
     /// Settings of the upstream. Rates that depend on the customer's plan are left to the operator.
-    var settings: String {
+    var settings: JSON { JSON.object(["tls": .text("verify")]).merging(limits) }
+
+    private var limits: JSON {
         switch self {
-        case .ses: #"maximumMessageSize: "40MB", maximumRecipients: 50, nullSender: false"#
-        case .sendgrid: #"maximumMessageSize: "30MB", maximumMessagesPerConnection: 5000"#
-        case .mailgun: #"maximumMessageSize: "25MB""#
+        case .ses: ["maximumMessageSize": "40MB", "maximumRecipients": 50, "nullSender": false]
+        case .sendgrid: ["maximumMessageSize": "30MB", "maximumMessagesPerConnection": 5000]
+        case .mailgun: ["maximumMessageSize": "25MB"]
         case .postmark:
-            """
-            maximumMessageSize: "10MB", maximumRecipients: 50, defaultHeaders: {
-                  "X-PM-KeepID": "true", "X-PM-Message-Stream": "outbound",
-                }
-            """
-        case .resend: #"maximumMessageSize: "40MB", maximumRecipients: 1, nullSender: false"#
-        case .microsoft365: #"maximumConnections: 3, rate: ["30 messages/m", "10000/24h"], nullSender: false"#
+            [
+                "maximumMessageSize": "10MB", "maximumRecipients": 50,
+                "defaultHeaders": ["X-PM-KeepID": "true", "X-PM-Message-Stream": "outbound"],
+            ]
+        case .resend: ["maximumMessageSize": "40MB", "maximumRecipients": 1, "nullSender": false]
+        case .microsoft365: ["maximumConnections": 3, "rate": ["30 messages/m", "10000/24h"], "nullSender": false]
         // Google allows 10,000 recipients, but only 2,000 different ones outside the account's domain.
-        case .google: #"maximumRecipients: 100, rate: ["2000 messages/24h", "2000/24h"]"#
+        case .google: ["maximumRecipients": 100, "rate": ["2000 messages/24h", "2000/24h"]]
+        }
+    }
+
+    /// The settings that an earlier version wrote, if they differ.
+    var formerSettings: JSON? {
+        switch self {
+        case .postmark: ["tls": "verify", "maximumMessageSize": "10MB", "maximumRecipients": 50]
+        case .microsoft365:
+            ["tls": "verify", "maximumConnections": 3, "rate": ["30 messages/m", "10000/d"], "nullSender": false]
+        case .google: ["tls": "verify", "maximumRecipients": 100, "rate": ["2000 messages/d", "10000/d"]]
+        default: nil
         }
     }
 
@@ -75,6 +97,14 @@ enum MailProvider: String, CaseIterable, Codable {
         case .mailgun: "the domain's SMTP login"
         case .postmark: "the access key of an SMTP token"
         case .microsoft365, .google: "the address of the mailbox"
+        }
+    }
+
+    func check(user: String) throws(UsageError) {
+        if user.isEmpty { throw UsageError("--provider \(rawValue) needs --user with \(userDescription)") }
+        if let fixedUser, user != fixedUser {
+            throw UsageError(
+                "--user: at \(rawValue), the user name is always \(fixedUser), got \(user); omit the option")
         }
     }
 

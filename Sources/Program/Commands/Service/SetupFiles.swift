@@ -10,12 +10,28 @@ struct SetupFiles {
 
     var configurationPath: String { directory + "/baton.json5" }
 
+    /// Whether `baton.service` reads these files.
+    var isForService: Bool { FileAccess.resolved(directory) == FileAccess.resolved("/etc/baton") }
+
+    /// The node resolves a relative path against the configuration's directory, and not the working directory.
+    static func absolute(_ path: String) -> String {
+        path.isEmpty || path.hasPrefix(bytes: "/") ? path : FileAccess.resolved(".") + "/" + path
+    }
+
+    func existingConfiguration() throws -> ExistingConfiguration? {
+        guard let bytes = FileContent.read(configurationPath) else {
+            if errno == ENOENT { return nil }
+            throw Self.failure(configurationPath)
+        }
+        return try ExistingConfiguration(bytes)
+    }
+
     /// Replaces the configuration and the files that it names, provided that the result is valid.
     ///
-    /// If a file's content changes, the previous version is kept as NAME.before.
-    func install(_ text: String, files: [String: [UInt8]]) throws {
+    /// If a file's content changes, the previous version is kept as NAME.before. Returns whether any has changed.
+    func install(_ text: [UInt8], files: [String: [UInt8]]) throws -> Bool {
         let (path, draft) = (configurationPath, configurationPath + ".new")
-        try write(Array(text.utf8), to: draft)
+        try write(text, to: draft)
         defer { unlink(draft) }
         var written: [(path: String, hadFormer: Bool)] = []
         do {
@@ -29,8 +45,14 @@ struct SetupFiles {
             let reading = Configuration.load(path: draft)
             for warning in reading.warnings { Output.error("\(path): warning: \(warning)") }
             try FeedbackServer.checkKeys(require(reading, or: "\(path) was not changed: the result would be invalid"))
+            guard FileContent.read(path) != text else { return !written.isEmpty }
+            let target = FileAccess.resolved(path)
             _ = try keepFormer(path)
             guard rename(draft, path) == 0 else { throw Self.failure(path) }
+            if FileAccess.resolved(path) != target {
+                Output.error("note: \(path) is no longer a link to \(target), which was not changed")
+            }
+            return true
         } catch {
             for (file, hadFormer) in written { _ = hadFormer ? rename(file + ".before", file) : unlink(file) }
             throw error

@@ -1,0 +1,189 @@
+internal import Configuration
+internal import Glibc
+internal import Platform
+internal import PostfixImport
+internal import Primitives
+
+/// The configuration that a run of `baton setup` will install: the existing file with the options applied, or a new one.
+struct SetupDraft {
+    /// The existing file, unless it is a placeholder or is replaced.
+    let former: ConfigurationEditor?
+    private(set) var options: SetupOptions
+    /// The settings before a conversion from Postfix, which each invited host repeats by itself.
+    private(set) var unconverted: SetupOptions?
+    /// The differences from Postfix.
+    private(set) var report = ""
+
+    private static let hostOptions: Set = [
+        "hosts", "node", "zone", "hostname", "directory", "data", "replace", "start", "dry-run",
+    ]
+
+    init(_ arguments: Arguments, _ invitation: Invitation?, in files: SetupFiles) async throws {
+        let existing = arguments.has("replace") ? nil : try files.existingConfiguration()
+        former = existing?.isPlaceholder == false ? existing?.file : nil
+        let postfix = arguments.text("from-postfix")
+        let isAsking =
+            former == nil && invitation == nil && !["from-postfix", "start", "services"].contains(where: arguments.has)
+            && isatty(STDIN_FILENO) == 1
+        let plan = try Self.plan(arguments, invitation, former.map(ClusterPlan.init) ?? ClusterPlan(), isAsking)
+        let start = try former ?? SetupTemplate.relay(isMember: plan.host != nil, hostname: ownHostName())
+        options = SetupOptions(arguments: arguments, directory: files.directory, isAsking: isAsking, file: start)
+        try plan.write(to: &options.file, directory: files.directory)
+        try applyHostOptions()
+        if plan.host != nil { try chooseSecret(invitation?.secret) }
+        if let invitation { try await accept(invitation) } else { try options.apply() }
+        if let postfix { try convert(postfix) }
+        guard let existing, former == nil || invitation != nil || postfix != nil else { return }
+        let lost = existing.edits(lostIn: options.file)
+        guard lost.isEmpty else {
+            throw CommandFailure(
+                "\(files.configurationPath) was not changed: the settings of \(postfix ?? "the cluster") would replace "
+                    + "your own (\(printable(listed(lost)))). To give them up, add --replace")
+        }
+        try existing.copyComments(to: &options.file)
+    }
+
+    private static let leavingCluster = CommandFailure(
+        "nothing was changed: this host would leave its cluster, or get another name or secret. "
+            + "If that is intended, add --replace")
+
+    private static func plan(
+        _ arguments: Arguments, _ invitation: Invitation?, _ former: ClusterPlan, _ isAsking: Bool
+    ) throws -> ClusterPlan {
+        let question = "All hosts of the cluster, separated by commas (empty: only this one)"
+        let answer = arguments.text("hosts") ?? (isAsking ? SetupOptions.ask(question) : nil)
+        let node = arguments.text("node")
+        if let member = former.host, let node, node != member { throw leavingCluster }
+        guard let hosts = answer?.listItems.map(ClusterPlan.entry) ?? invitation?.hosts else { return former }
+        guard hosts.count != 1, Set(hosts).count == hosts.count else {
+            throw UsageError("--hosts: expected three or more different hosts; for a single node, omit the option")
+        }
+        guard let member = former.host else {
+            return ClusterPlan(hosts: hosts, host: hosts.isEmpty ? nil : try thisHost(of: hosts, node))
+        }
+        if hosts.isEmpty || former.hosts.contains(member) && !hosts.contains(member) { throw leavingCluster }
+        return ClusterPlan(hosts: hosts, host: member)
+    }
+
+    private mutating func applyHostOptions() throws {
+        let arguments = options.arguments
+        if let name = arguments.text("hostname"), !isDomainName(name) {
+            throw UsageError("--hostname: expected a host name such as relay.example.com, got \(name)")
+        }
+        if let data = arguments.text("data") {
+            try options.file.set("node.dataDirectory", to: SetupFiles.absolute(data))
+        }
+        try options.file.update("node.zone", arguments.text("zone"))
+        try options.file.update("smtp.hostname", arguments.text("hostname"))
+    }
+
+    /// A member's secret never changes. A new member gets the invitation's, or else an existing or a new one.
+    private mutating func chooseSecret(_ invited: String?) throws {
+        let known = options.file.strings("cluster.secretFiles").compactMap { name in
+            FileContent.read(name.hasPrefix(bytes: "/") ? name : "\(options.directory)/\(name)")
+                .flatMap {
+                    String(decoding: $0, as: UTF8.self).split(whereSeparator: \.isNewline).first.map(String.init)
+                }
+        }
+        if invited.map(known.contains) ?? !known.isEmpty { return }
+        if former?.has("cluster.secretFiles") != true {
+            options.files["cluster.secret"] = Array(((invited ?? SetupOptions.newSecret()) + "\n").utf8)
+        } else if invited != nil {
+            throw Self.leavingCluster
+        }
+    }
+
+    /// Takes the shared settings from the invitation, or from a running node.
+    private mutating func accept(_ invitation: Invitation) async throws {
+        let (own, sharedOption) = (options.file, options.arguments.setupOption(besides: Self.hostOptions))
+        if invitation.hasSettings, sharedOption != nil || invitation.loginFiles.allSatisfy(options.exists) {
+            options.file = try invitation.configuration(for: options)
+            return try options.apply()
+        }
+        if let sharedOption {
+            throw UsageError("--\(sharedOption): a joining host gets its settings from the cluster; omit the option")
+        }
+        let (text, files) = try await JoinSettings.fetch(invitation, for: own, directory: options.directory)
+        options.file = try ConfigurationEditor(text)
+        options.files.merge(files) { secret, _ in secret }
+        if !options.arguments.has("hostname") { try options.file.adoptPublicName() }
+    }
+
+    private mutating func convert(_ directory: String) throws {
+        let own = options.file
+        if let upstream = options.upstreamNames.first {
+            throw CommandFailure(
+                "--from-postfix would replace the upstream \(upstream); omit --upstream and --provider, "
+                    + "and discard an existing configuration with --replace")
+        }
+        let later = ["public-name", "services", "bounce-from", "force-sender", "port", "remove-port"]
+        if let option = later.first(where: { options.arguments.text($0)?.isEmpty == false }) {
+            throw UsageError("--from-postfix conflicts with --\(option); convert first, and then run setup with it")
+        }
+        let networks = try options.relayNetworks.map { text in
+            guard let range = AddressRange(text) else {
+                throw UsageError("--relay-from: expected an address or a network such as 10.0.0.0/24, got \(text)")
+            }
+            return range
+        }
+        let (postfix, balancer) = (try PostfixDirectory(directory), options.balancers.joined(separator: ","))
+        let conversion: PostfixConversion
+        do throws(ImportFailure) {
+            conversion = try PostfixConversion(
+                postfix, relayFrom: networks.isEmpty ? nil : networks, balancer: balancer.isEmpty ? nil : balancer)
+        } catch {
+            throw CommandFailure("cannot convert \(directory): \(error.text)")
+        }
+        (unconverted, report) = (options, conversion.report)
+        options.file = try SetupTemplate.file(for: own, sections: conversion.lines)
+        for section in ["senderReputation", "health", "admin", "api", "tracking"] {
+            try options.file.setMembers(section, own[section] ?? [:])
+        }
+        try applyHostOptions()
+        options.files.merge(conversion.files) { $1 }
+        options.files["postfix-differences.txt"] = Array(report.utf8)
+    }
+}
+
+extension PostfixConversion {
+    fileprivate var report: String {
+        var lines = differences.isEmpty ? [] : ["Differences from Postfix:"] + differences.map { "- " + printable($0) }
+        if !ignored.isEmpty { lines.append("Not needed in Baton: " + printable(ignored.joined(separator: ", "))) }
+        return lines.map { $0 + "\n" }.joined()
+    }
+}
+
+/// Finds this machine among `hosts` by its addresses and host name, unless `given` names the host.
+private func thisHost(of hosts: [String], _ given: String?) throws -> String {
+    if let given {
+        guard hosts.contains(given) else {
+            throw UsageError("--node \(given): expected one of the hosts \(hosts.joined(separator: ", "))")
+        }
+        return given
+    }
+    var own: Set = [ownHostName(), String(ownHostName().prefix { $0 != "." })]
+    var first: UnsafeMutablePointer<ifaddrs>?
+    if getifaddrs(&first) == 0 {
+        var next = first
+        while let interface = next?.pointee {
+            if let address = interface.ifa_addr { own.insert(text(of: address)) }
+            next = interface.ifa_next
+        }
+        freeifaddrs(first)
+    }
+    guard let found = hosts.first(where: { own.contains(ClusterPlan.host(of: $0)) }) else {
+        throw CommandFailure(
+            "no address of this machine matches \(hosts.joined(separator: ", ")); name this host with --node HOST")
+    }
+    return found
+}
+
+private func text(of address: UnsafeMutablePointer<sockaddr>) -> String {
+    var buffer = [CChar](repeating: 0, count: Int(NI_MAXHOST))
+    let isV4 = Int32(address.pointee.sa_family) == AF_INET
+    let length = isV4 ? MemoryLayout<sockaddr_in>.size : MemoryLayout<sockaddr_in6>.size
+    guard isV4 || Int32(address.pointee.sa_family) == AF_INET6,
+        getnameinfo(address, socklen_t(length), &buffer, socklen_t(buffer.count), nil, 0, NI_NUMERICHOST) == 0
+    else { return "" }
+    return String(decoding: buffer.prefix { $0 != 0 }.map { UInt8(bitPattern: $0) }, as: UTF8.self)
+}

@@ -1,0 +1,127 @@
+internal import Configuration
+internal import EventLoop
+internal import Primitives
+
+/// The SMTP listeners, and who may use them. `listener` is a path, such as `smtp.listeners.0`.
+extension SetupOptions {
+    private static let health: JSON = ["listen": "0.0.0.0:7481"]
+
+    var listeners: [String] { file.items("smtp.listeners") }
+
+    func address(ofListener listener: String) -> HostPort? {
+        file.string("\(listener).address").flatMap(HostPort.init(text:))
+    }
+
+    /// The listeners that setup maintains: the first that needs no login, preferably one that other hosts can reach, and
+    /// those that differ from it only in their port.
+    var relayListeners: [String] {
+        let plain = listeners.filter {
+            file.string("\($0).authentication") != "required" && file.string("\($0).tls") != "implicit"
+        }
+        guard let first = plain.first(where: { address(ofListener: $0)?.isLoopback == false }) ?? plain.first else {
+            return []
+        }
+        return plain.filter { copy(of: $0, port: 0).sortedBytes == copy(of: first, port: 0).sortedBytes }
+    }
+
+    private func copy(of listener: String?, port: UInt16) -> JSON {
+        let host = listener.flatMap(address(ofListener:))?.host ?? "127.0.0.1"
+        let others = listener.flatMap { file[$0] }?.entries.filter { $0.name != "address" } ?? []
+        return .members([("address", .text(HostPort(host: host, port: port).description))] + others)
+    }
+
+    /// The networks that may relay, besides this machine.
+    var relayNetworks: [String] {
+        let own = SetupTemplate.loopback + ["127.0.0.1", "127.0.0.1/32", "::1/128"]
+        return file.strings("smtp.relayFrom").filter { !own.contains($0) }
+    }
+
+    var balancers: [String] { listeners.map { file.strings("\($0).proxyProtocol") }.first { !$0.isEmpty } ?? [] }
+
+    private var servesOtherHosts: Bool { !relayNetworks.isEmpty || !balancers.isEmpty }
+
+    /// Replaces the lists that are not nil. The listeners leave loopback when the first other host needs them.
+    mutating func applyAccess(relayFrom: [String]?, balancers: [String]?) throws {
+        guard relayFrom != nil || balancers != nil else { return }
+        let servedOthers = servesOtherHosts
+        if let balancers { try setBalancers(balancers) }
+        if let relayFrom { try setRelayNetworks(relayFrom) }
+        if servesOtherHosts, !servedOthers { try moveListeners(from: "127.0.0.1", to: "0.0.0.0") }
+        // Logins, client certificates and reports by mail also come from other hosts.
+        let isPlain = relayListeners.allSatisfy { Set(file.keys($0)).isSubset(of: ["address", "tls"]) }
+        if servedOthers, !servesOtherHosts, isPlain, !file.has("feedback.domain") {
+            try moveListeners(from: "0.0.0.0", to: "127.0.0.1")
+        }
+        if servesOtherHosts, relayListeners.allSatisfy({ address(ofListener: $0)?.isLoopback == true }) {
+            notes.append("other hosts cannot relay yet: in smtp.listeners, give a listener an address that they reach")
+        }
+    }
+
+    private mutating func moveListeners(from former: String, to host: String) throws {
+        for listener in relayListeners {
+            guard let address = address(ofListener: listener), address.host == former else { continue }
+            try file.set("\(listener).address", to: "\(host):\(address.port)")
+        }
+    }
+
+    private mutating func setRelayNetworks(_ networks: [String]) throws {
+        let (former, all) = (relayNetworks, file.strings("smtp.relayFrom"))
+        try file.setStrings("smtp.relayFrom", to: all.filter { !former.contains($0) } + networks)
+        let (removed, added) = (former.filter { !networks.contains($0) }, networks.filter { !all.contains($0) })
+        if !removed.isEmpty {
+            notes.append("--relay-from replaces the list, so \(listed(removed)) may no longer relay")
+        }
+        if !added.isEmpty, balancers.isEmpty {
+            notes.append(
+                "\(listed(added)) may send without a login, as may anyone behind a NAT gateway or balancer there; "
+                    + "name a balancer with --balancer")
+        }
+    }
+
+    private mutating func setBalancers(_ new: [String]) throws {
+        let former = balancers
+        let balanced =
+            former.isEmpty
+            ? relayListeners + submissionListeners : listeners.filter { file.strings("\($0).proxyProtocol") == former }
+        for path in balanced.map({ "\($0).proxyProtocol" }) {
+            if new.isEmpty { try file.remove(path) } else { try file.setStrings(path, to: new) }
+        }
+        if new.isEmpty {
+            guard !former.isEmpty, file.has("health", Self.health) else { return }
+            for comment in ExistingConfiguration.healthComments { try file.removeComment(comment) }
+            try file.remove("health")
+        } else if let listen = file.string("health.listen") {
+            guard HostPort(text: listen)?.isLoopback == true else { return }
+            notes.append(
+                "health.listen stays on \(listen); a balancer on another host needs an address that it reaches")
+        } else {
+            try file.setMembers("health", Self.health)
+        }
+    }
+
+    mutating func applyPorts() throws {
+        for port in try ports("port") where listeners(on: port).isEmpty {
+            try file.insert(copy(of: relayListeners.first, port: port), into: "smtp.listeners")
+        }
+        for port in try ports("remove-port") {
+            let found = listeners(on: port)
+            for listener in found.reversed() { try file.remove(listener) }
+            if found.isEmpty {
+                notes.append("no SMTP listener has port \(port)")
+            } else if port == 2525 {
+                notes.append("baton sendmail uses port 2525, unless /etc/baton-sendmail.conf names another server")
+            }
+        }
+    }
+
+    func listeners(on port: UInt16) -> [String] { listeners.filter { address(ofListener: $0)?.port == port } }
+
+    private func ports(_ option: String) throws -> [UInt16] {
+        try arguments.texts(option).flatMap(\.listItems).map { text in
+            guard let port = UInt16(text), port > 0 else {
+                throw UsageError("--\(option): expected a port from 1 to 65535, got \(text)")
+            }
+            return port
+        }
+    }
+}

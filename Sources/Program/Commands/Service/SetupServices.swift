@@ -1,0 +1,176 @@
+internal import Configuration
+internal import Primitives
+
+/// The certificate, the submission port, and the HTTP listeners.
+extension SetupOptions {
+    private enum Service: String, CaseIterable {
+        case api, tracking, dashboard, feedback
+
+        var section: String { self == .dashboard ? "admin" : rawValue }
+        var worksOnLoopback: Bool { self == .api || self == .dashboard }
+        var port: Int {
+            switch self {
+            case .api: 8025
+            case .tracking: 443
+            case .dashboard: 7480
+            case .feedback: 7443
+            }
+        }
+    }
+
+    private static let copiedCertificate: JSON = ["certificateFile": "tls.pem", "privateKeyFile": "tls.key"]
+
+    mutating func applyServices() throws {
+        let wanted = arguments.text("services")?.listItems
+        let optional: [Service] = [.api, .tracking, .dashboard]
+        if let unknown = wanted?.first(where: { $0 != "submission" && !optional.map(\.rawValue).contains($0) }) {
+            throw UsageError("--services: expected submission, api, tracking or dashboard, got \(unknown)")
+        }
+        // Removing the certificate requires that its services have gone, and adding a service requires the certificate.
+        for service in optional where wanted?.contains(service.rawValue) == false { try disable(service) }
+        if wanted?.contains("submission") == false { try disableSubmission() }
+        try applyCertificate()
+        if wanted?.contains("submission") == true { try enableSubmission() }
+        if hasFeedback, ["feedback-topic", "feedback-file"].contains(where: arguments.has) { try enable(.feedback) }
+        for service in optional where wanted?.contains(service.rawValue) == true { try enable(service) }
+    }
+
+    // MARK: The certificate
+
+    private func certificate(of section: String = "smtp") -> JSON? {
+        file["\(section).certificateFile"].map {
+            ["certificateFile": $0, "privateKeyFile": file["\(section).privateKeyFile"]]
+        }
+    }
+
+    private func missingCertificate(for purpose: String) -> UsageError {
+        UsageError("\(purpose) needs all of --public-name, --certificate-file and --key-file")
+    }
+
+    private mutating func applyCertificate() throws {
+        let name = arguments.text("public-name")
+        if let name, name.wholeMatch(of: /[A-Za-z0-9.-]*/) == nil {
+            throw UsageError("--public-name: expected a host name such as mail.example.com, got \(name)")
+        }
+        // Copy the certificate and key, because the node's user usually cannot read the originals.
+        files["tls.pem"] = try arguments.text("certificate-file").map(FileContent.require)
+        files["tls.key"] = try arguments.text("key-file").map(FileContent.require)
+        let (former, isGiven) = (certificate(), files["tls.pem"] != nil || files["tls.key"] != nil)
+        if name == "", !isGiven { return try removeCertificate() }
+        if isGiven || name != nil && former == nil {
+            guard exists("tls.pem"), exists("tls.key"), name != "", name != nil || former != nil else {
+                throw missingCertificate(for: "TLS")
+            }
+            let sharing = Service.allCases.map(\.section).filter { former != nil && certificate(of: $0) == former }
+            for section in ["smtp"] + sharing { try file.setMembers(section, Self.copiedCertificate) }
+            if former == nil { try changeTLS(from: "off", to: "optional") }
+        }
+        if let name, name != file.publicName { try setPublicName(name) }
+    }
+
+    private mutating func changeTLS(from former: String, to mode: String) throws {
+        for listener in relayListeners where file.string("\(listener).tls") ?? "off" == former {
+            try file.set("\(listener).tls", to: mode)
+        }
+    }
+
+    private mutating func setPublicName(_ name: String) throws {
+        let label = ConfigurationEditor.publicNameLabel
+        if let former = file.publicName {
+            try file.replaceInComment(label + former, with: label + name)
+            if file.string("tracking.url") == "https://\(former)" {
+                try file.set("tracking.url", to: "https://\(name)")
+            }
+            if file.hostname == former, !arguments.has("hostname") {
+                notes.append("the host name is still \(former); to change it, use --hostname")
+            }
+        } else {
+            try file.addComment(Array((label + name).utf8), after: "smtp.privateKeyFile")
+        }
+        if !arguments.has("hostname") { try file.adoptPublicName() }
+    }
+
+    private mutating func removeCertificate() throws {
+        guard let name = file.publicName else { return }
+        try file.removeComment(ConfigurationEditor.publicNameLabel + name)
+        guard certificate() == Self.copiedCertificate else { return }
+        if let service = Service.allCases.first(where: { certificate(of: $0.section) == certificate() }) {
+            throw missingCertificate(for: service.rawValue)
+        }
+        for (key, _) in Self.copiedCertificate.entries { try file.remove("smtp.\(key)") }
+        try changeTLS(from: "optional", to: "off")
+    }
+
+    // MARK: Submission
+
+    var submissionListeners: [String] { listeners.filter { file.string("\($0).authentication") == "required" } }
+
+    private var submission: JSON {
+        let listener: JSON = ["address": "0.0.0.0:587", "tls": "required", "authentication": "required"]
+        return balancers.isEmpty ? listener : listener.adding("proxyProtocol", balancers)
+    }
+
+    private mutating func enableSubmission() throws {
+        let present = listeners(on: 587) + submissionListeners.filter { file.string("\($0).tls") != "implicit" }
+        if let listener = present.first {
+            guard !file.has(listener, submission) else { return }
+            return notes.append("the listener on \(file.string("\(listener).address") ?? "") keeps its own settings")
+        }
+        guard certificate() != nil || file.has("smtp.certificates") else { throw missingCertificate(for: "submission") }
+        try file.insert(submission, into: "smtp.listeners")
+    }
+
+    private mutating func disableSubmission() throws {
+        for listener in submissionListeners.reversed() {
+            try disable("submission", at: listener, isUnedited: file.has(listener, submission))
+        }
+    }
+
+    // MARK: HTTP
+
+    private var hasFeedback: Bool { file.items("upstreams").contains { file.has("\($0).feedback") } }
+
+    mutating func removeUnusedFeedbackListener() throws {
+        if !hasFeedback, isUnedited(.feedback) { try file.remove("feedback") }
+    }
+
+    /// Without a certificate, a service listens only on loopback, so that no token crosses the network in the clear.
+    private func settings(of service: Service, _ certificate: JSON?) -> JSON {
+        var settings: JSON = ["listen": "\(certificate == nil ? "127.0.0.1" : "0.0.0.0"):\(service.port)"]
+        if service == .tracking { settings = settings.adding("url", "https://\(file.publicName ?? "")") }
+        if service == .dashboard, !file.has("admin.users") { settings = settings.adding("tokenFile", "admin.token") }
+        return settings.merging(certificate ?? [:])
+    }
+
+    private func isUnedited(_ service: Service) -> Bool {
+        [nil, certificate()].contains { file.has(service.section, settings(of: service, $0)) }
+    }
+
+    private mutating func enable(_ service: Service) throws {
+        let (section, new) = (service.section, settings(of: service, certificate()))
+        if file.has("\(section).listen") {
+            // A service leaves loopback only if the command names both the service and a certificate.
+            if arguments.has("certificate-file"), isUnedited(service) { try file.setMembers(section, new) }
+            return
+        }
+        guard certificate() != nil || service.worksOnLoopback else { throw missingCertificate(for: service.rawValue) }
+        if service == .tracking, file.publicName == nil { throw UsageError("tracking needs --public-name") }
+        try file.setMembers(section, .members(new.entries.filter { !file.has("\(section).\($0.name)") }))
+        if file.string("\(section).tokenFile") == "admin.token", !exists("admin.token") {
+            files["admin.token"] = Array((Self.newSecret() + "\n").utf8)
+        }
+    }
+
+    private mutating func disable(_ service: Service) throws {
+        guard file.has("\(service.section).listen") else { return }
+        try disable(service.rawValue, at: service.section, isUnedited: isUnedited(service))
+    }
+
+    private mutating func disable(_ name: String, at path: String, isUnedited: Bool) throws {
+        guard isUnedited else {
+            return notes.append("\(name) stays on, because it has your own settings; to turn it off, edit the file")
+        }
+        try file.remove(path)
+        notes.append("--services replaces the list, so \(name) is now off")
+    }
+}

@@ -157,6 +157,25 @@ def logins():
             equal(found.returncode, 1, "the search for passwords")
 
 
+def services():
+    """variables give a fallback, a forced sender, a second port and the dashboard"""
+    with Stage() as stage:
+        main_upstream = Upstream(stage, script=lambda _, step, __: "421 4.3.2 closed" if step == "MAIL" else None)
+        fallback, admin, second, node = Upstream(stage), free_port(), free_port(), stage.node([])
+        token = write_file(stage, "token", "t" * 32)
+        prefix = with_only({
+            "UPSTREAM": f"127.0.0.1:{main_upstream.port}", "FALLBACK": f"127.0.0.1:{fallback.port}",
+            "UPSTREAM_AUTHORITATIVE": "false", "LISTEN": f"127.0.0.1:{second},127.0.0.1:{node.port}",
+            "DATA_DIRECTORY": node.data, "RELAY_FROM": "127.0.0.1", "FORCE_SENDER": "all@example.com",
+            "ADMIN_LISTEN": f"127.0.0.1:{admin}", "ADMIN_TOKEN": "t" * 32,
+        })
+        equal(run(prefix, "config", "check"), "(environment): fine\n", "the check")
+        serve(node, prefix)
+        submit(node, b"From: Printer <p@printer.lan>\r\n\r\nx\r\n")
+        equal(fallback.find(b"Printer <all@example.com>").sender, "all@example.com", "the envelope sender")
+        run([], "queue", "list", "--node", f"http://127.0.0.1:{admin}", "--token-file", token)
+
+
 def mistakes():
     """errors name the variable"""
     base = {"UPSTREAM": "127.0.0.1:1", "RELAY_FROM": "127.0.0.1"}
@@ -168,6 +187,12 @@ def mistakes():
         ({"UPSTREAM_PASSWORD": PASSWORD, "UPSTREAM_PASSWORD_FILE": "/x"}, "set only one"),
         ({"HOSTNAME_FILE": "/nonexistent"}, "BATON_HOSTNAME_FILE: /nonexistent cannot be read"),
         ({"SENDER_DOMAINS_FILE": "/dev/null"}, "is empty"),
+        ({"FALLBACK": "127.0.0.1:2", "FALLBACK_USER": "me"}, "BATON_FALLBACK_PASSWORD: missing"),
+        ({"FALLBACK": f"smtp://me:{PASSWORD}@localhost:587"}, "put the login in BATON_FALLBACK_USER"),
+        ({"ADMIN_LISTEN": "127.0.0.1:7480"}, "BATON_ADMIN_TOKEN: missing"),
+        ({"FORCE_SENDER": "nobody"}, "BATON_FORCE_SENDER: expected"),
+        ({"LISTEN": "127.0.0.1:25,x"}, "BATON_LISTEN: expected"),
+        ({"UPSTREAM_USER": "me", "UPSTREAM_PASS": PASSWORD}, "did you mean BATON_UPSTREAM_PASSWORD?"),
         ({"USER": "app"}, "must be set together"),
         ({"USER": "app", "PASSWORD": "$2y$10$" + "a" * 53}, "BATON_PASSWORD: expected the password itself"),
         ({"USER": "app", "PASSWORD": PASSWORD}, "BATON_AUTHENTICATION_WITHOUT_TLS=true"),
@@ -273,4 +298,4 @@ def compose():
         equal([name for name, service in model["services"].items() if "ports" in service], [], "services with ports")
 
 
-main(networks, logins, mistakes, file_variables, mounted_secrets, authorities, compose)
+main(networks, logins, services, mistakes, file_variables, mounted_secrets, authorities, compose)

@@ -16,6 +16,7 @@ services:
       BATON_UPSTREAM: smtp.example.com:587
       BATON_UPSTREAM_USER: relay
       BATON_UPSTREAM_PASSWORD_FILE: /run/secrets/upstream
+      # BATON_FALLBACK: smtp.example.org:587      # a second provider, with BATON_FALLBACK_USER and _PASSWORD_FILE
       BATON_USER: app
       BATON_PASSWORD_FILE: /run/secrets/app
       BATON_AUTHENTICATION_WITHOUT_TLS: "true"    # replace this with a certificate before you publish the port

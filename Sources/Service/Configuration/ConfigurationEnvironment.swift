@@ -32,7 +32,7 @@ extension Configuration {
         if let user { reading.configuration?.smtp.users[user.name] = user }
         // If a variable is unreadable, drop the parser's errors, which would report it again as a missing setting.
         reading.errors = settings.report.errors.isEmpty ? reading.errors.map(settings.renamed) : settings.report.errors
-        reading.warnings = settings.misspellings + reading.warnings.map(settings.renamed)
+        reading.warnings = settings.misspellings + settings.report.warnings + reading.warnings.map(settings.renamed)
         if !reading.errors.isEmpty { reading.configuration = nil }
         return reading
     }
@@ -55,22 +55,25 @@ private final class EnvironmentSettings {
         ]
         let smtp: JSON = [
             "hostname": text("BATON_HOSTNAME", "smtp.hostname") ?? Self.hostname,
-            "listeners": [listener(hasUser: hasUser, hasCertificate: certificate != nil)],
+            "listeners": listeners(hasUser: hasUser, hasCertificate: certificate != nil),
             // Do not trust loopback by default: behind a sidecar or port forwarder, external clients appear as loopback.
             "relayFrom": list("BATON_RELAY_FROM", "smtp.relayFrom"),
             "senderDomains": list("BATON_SENDER_DOMAINS", "smtp.senderDomains"),
         ]
-        let upstream: JSON = [
-            "name": "upstream", "address": list("BATON_UPSTREAM", "upstreams[0].address"),
-            "user": text("BATON_UPSTREAM_USER", "upstreams[0].user"),
-            "passwordFile": secretPath("BATON_UPSTREAM_PASSWORD", "upstreams[0].passwordFile"),
-            "tls": text("BATON_UPSTREAM_TLS", "upstreams[0].tls"),
-            "caFile": plain("BATON_UPSTREAM_CA_FILE", "upstreams[0].caFile"),
-        ]
+        let (main, fallback) = (upstream("upstream", at: 0), upstream("fallback", at: 1))
+        let route: JSON = ["upstreams": ["upstream"], "fallback": ["fallback"]]
+        let sender = text("BATON_FORCE_SENDER", "rewrite")
+        let rewrite: JSON = ["envelopeSender": sender, "fromAddress": sender]
+        // A provider that accepts only the forced sender would reject bounces from any other.
+        let bounceSender =
+            text("BATON_BOUNCE_FROM", "delivery.bounces.from") ?? (sender?.split(bytes: "@").count == 2 ? sender : nil)
         return [
             // The name is fixed, because a data directory belongs to one name and a container's host name changes.
             "node": ["name": "baton", "dataDirectory": dataDirectory] as JSON,
-            "smtp": smtp.merging(tls), "upstreams": [upstream],
+            "smtp": smtp.merging(tls), "upstreams": [main, fallback].compactMap(\.self),
+            "routes": fallback == nil ? nil : [route], "rewrite": sender == nil ? nil : [rewrite],
+            "delivery": ["bounces": ["from": bounceSender] as JSON] as JSON,
+            "admin": admin().map(tls.merging),
             "api": text("BATON_API_LISTEN", "api.listen").map { tls.adding("listen", $0) },
             "health": ["listen": text("BATON_HEALTH_LISTEN", "health.listen")] as JSON,
             "log": ["level": text("BATON_LOG_LEVEL", "log.level"), "format": text("BATON_LOG_FORMAT", "log.format")]
@@ -78,19 +81,59 @@ private final class EnvironmentSettings {
         ]
     }
 
-    private func listener(hasUser: Bool, hasCertificate: Bool) -> JSON {
-        let flag = "BATON_AUTHENTICATION_WITHOUT_TLS"
-        let withoutTLS = text(flag, "smtp.listeners[0].authenticationWithoutTls") ?? "false"
-        let offersLogin = hasCertificate || withoutTLS == "true"
+    /// The upstream that `BATON_NAME` and its suffixes describe; nil if it has no address.
+    private func upstream(_ name: String, at index: Int) -> JSON? {
+        let (variable, path) = ("BATON_" + name.uppercased(), "upstreams[\(index)]")
+        let addresses = list(variable, "\(path).address")
+        // Report a URL with a login here, because the parser's error would quote the value and so put the password in the log.
+        if addresses?.contains(where: { $0.contains(bytes: "@") }) == true {
+            report.error(
+                variable, nil, "expected HOST:PORT; put the login in \(variable)_USER and \(variable)_PASSWORD")
+        }
+        let (user, tls) = (text("\(variable)_USER", "\(path).user"), text("\(variable)_TLS", "\(path).tls"))
+        let authorities = plain("\(variable)_CA_FILE", "\(path).caFile")
+        if authorities != nil, user == nil, tls == nil {
+            report.warning("\(variable)_CA_FILE", nil, "has no effect: set \(variable)_TLS=verify")
+        }
+        if addresses == nil, user != nil {
+            report.warning("\(variable)_USER", nil, "has no effect: set \(variable)=HOST:PORT")
+        }
+        let settings: JSON = [
+            "name": name, "address": addresses, "user": user, "tls": tls, "caFile": authorities,
+            "passwordFile": secretPath("\(variable)_PASSWORD", "\(path).passwordFile"),
+            "serverName": text("\(variable)_SERVER_NAME", "\(path).serverName"),
+            "implicitTls": flag("\(variable)_IMPLICIT_TLS", "\(path).implicitTls"),
+            "authoritative": flag("\(variable)_AUTHORITATIVE", "\(path).authoritative"),
+        ]
+        return addresses == nil ? nil : settings
+    }
+
+    private func admin() -> JSON? {
+        let token = secretPath("BATON_ADMIN_TOKEN", "admin.tokenFile")
+        guard let listen = text("BATON_ADMIN_LISTEN", "admin.listen") else { return nil }
+        if token == nil {
+            report.error("BATON_ADMIN_TOKEN", nil, "missing: BATON_ADMIN_LISTEN needs it; try: openssl rand -hex 32")
+        }
+        return ["listen": listen, "tokenFile": token]
+    }
+
+    private func listeners(hasUser: Bool, hasCertificate: Bool) -> [JSON] {
+        let addresses = list("BATON_LISTEN") ?? ["0.0.0.0:2525"]
+        let variable = "BATON_AUTHENTICATION_WITHOUT_TLS"
+        for index in addresses.indices { known.append((variable, "smtp.listeners[\(index)].authenticationWithoutTls")) }
+        known.append(("BATON_LISTEN", "smtp.listeners"))
+        let withoutTLS = flag(variable) ?? .flag(false)
+        let offersLogin = hasCertificate || withoutTLS == .flag(true)
         if hasUser, !offersLogin {
-            let remedy = "set BATON_CERTIFICATE_FILE and BATON_PRIVATE_KEY_FILE, or \(flag)=true on a trusted network"
+            let remedy =
+                "set BATON_CERTIFICATE_FILE and BATON_PRIVATE_KEY_FILE, or \(variable)=true on a trusted network"
             report.error("BATON_USER", nil, "a login needs TLS: \(remedy)")
         }
-        return [
-            "address": text("BATON_LISTEN", "smtp.listeners[0].address") ?? "0.0.0.0:2525",
+        let settings: JSON = [
             "tls": hasCertificate ? "optional" : "off", "authentication": offersLogin ? "optional" : "off",
-            "authenticationWithoutTls": Bool(withoutTLS).map(JSON.flag) ?? JSON.text(withoutTLS),
+            "authenticationWithoutTls": withoutTLS,
         ]
+        return addresses.map { settings.adding("address", $0) }
     }
 
     func user() -> User? {
@@ -155,12 +198,12 @@ private final class EnvironmentSettings {
     }
 
     private func list(_ name: String, _ setting: String? = nil) -> [String]? {
-        let value = text(name, setting)
-        // Report a URL with a login here, because the parser's error would quote the value and so put the password in the log.
-        if name == "BATON_UPSTREAM", value?.utf8.contains(UInt8(ascii: "@")) == true {
-            report.error(name, nil, "expected HOST:PORT; put the login in \(name)_USER and \(name)_PASSWORD")
-        }
-        return value?.split { $0 == "," || $0.isWhitespace }.map(String.init)
+        text(name, setting)?.split { $0 == "," || $0.isWhitespace }.map(String.init)
+    }
+
+    /// Any other word than `true` and `false` is passed on, for the parser to report.
+    private func flag(_ name: String, _ setting: String? = nil) -> JSON? {
+        text(name, setting).map { Bool($0).map(JSON.flag) ?? .text($0) }
     }
 
     // MARK: Problems
@@ -169,16 +212,30 @@ private final class EnvironmentSettings {
     func renamed(_ problem: ConfigurationProblem) -> ConfigurationProblem {
         let name = known.first { $0.setting.map(problem.path.hasPrefix(bytes:)) == true }?.name ?? problem.path
         let text = problem.text.hasPrefix("missing: expected a file") ? "missing: set it or \(name)_FILE" : problem.text
-        return ConfigurationProblem(path: name, line: 0, text: text)
+        let remedy = "publish the port only on 127.0.0.1, or set BATON_CERTIFICATE_FILE"
+        return ConfigurationProblem(
+            path: name, line: 0, text: text.replacing(bytes: "set certificateFile", with: remedy))
     }
 
     /// Warns only about names close to known ones, because Kubernetes sets others, such as `BATON_PORT` for a service "baton".
     var misspellings: [ConfigurationProblem] {
         let names = known.compactMap { $0.name.removing(prefix: "BATON_") }
         return ProcessEnvironment.names.compactMap { variable in
-            guard let name = variable.removing(prefix: "BATON_"), let best = nearest(name, of: names), best != name
+            guard let name = variable.removing(prefix: "BATON_"), !names.contains(name),
+                let best = Self.meant(by: name, of: names)
             else { return nil }
             return ConfigurationProblem(path: variable, line: 0, text: "unknown variable; did you mean BATON_\(best)?")
         }
+    }
+
+    /// Prefers a name whose words were shortened or extended (`PASS`, `USERNAME`) to one with fewer different letters.
+    private static func meant(by name: String, of names: [String]) -> String? {
+        let words = name.replacing(bytes: "DASHBOARD", with: "ADMIN").split(bytes: "_")
+        let similar = names.first { known in
+            let others = known.split(bytes: "_")
+            return others.count == words.count
+                && zip(words, others).allSatisfy { $0.hasPrefix(bytes: $1) || $1.hasPrefix(bytes: $0) }
+        }
+        return similar ?? nearest(name, of: names)
     }
 }

@@ -33,6 +33,14 @@ def trusted_networks():
     check(count >= 10, f"only {count} networks were found")
 
 
+def exceptions():
+    """a pattern with ! gets a warning where it excludes nothing"""
+    with Stage() as stage:
+        for allowed, warnings in (["!*.lan", "*"], 1), (["*"], 0):
+            said = output("config", "check", stage.node([1], recipients={"allow": allowed}).path)
+            check(said.count("excludes nothing") == warnings, said)
+
+
 def kubernetes():
     """the Kubernetes example relays only after a login"""
     manifest = Path(ROOT, "cluster/examples/kubernetes/baton.yaml").read_text()
@@ -52,4 +60,4 @@ def kubernetes():
         upstream.find(b"logged in")
 
 
-main(trusted_networks, kubernetes)
+main(exceptions, trusted_networks, kubernetes)

@@ -95,6 +95,7 @@ extension Configuration {
     mutating func readAllowedRecipients(_ section: ConfigurationSection) {
         let expectation = "an address, a domain or a pattern such as \"*.example.com\""
         let items = section.strings("allow", expectation)
+        section.warnOfExceptions(in: "allow")
         // An empty list would otherwise allow everyone.
         if items?.isEmpty == true, section.value("redirect") == nil {
             section.error("allow", "expected at least one address or domain; omit the key to allow all recipients")

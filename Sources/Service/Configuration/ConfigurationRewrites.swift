@@ -70,6 +70,7 @@ extension Configuration {
             else {
                 continue
             }
+            section.warnOfExceptions(in: "user", "sender", "recipientDomain")
             var rewrite = Rewrite()
             rewrite.users = (section.strings("user") ?? []).map { Glob($0.text) }
             rewrite.senders = (section.strings("sender") ?? []).map { Glob($0.text.lowercased()) }

@@ -123,6 +123,7 @@ extension Configuration {
     }
 
     private func readMessageKeys(_ section: ConfigurationSection, into route: inout Route) {
+        section.warnOfExceptions(in: "user")
         route.users = (section.strings("user", "a user name such as \"shop\" or \"news-*\"") ?? []).map {
             Glob($0.text)
         }

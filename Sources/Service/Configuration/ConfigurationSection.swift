@@ -186,6 +186,16 @@ struct ConfigurationSection {
         }
     }
 
+    /// Warns of `!pattern` in lists that have no exceptions. It is no error, because released versions accept it.
+    func warnOfExceptions(in keys: String...) {
+        for key in keys {
+            guard let value = value(key) else { continue }
+            let items = if case .array(let items) = value.kind { items } else { [value] }
+            guard let item = items.first(where: { $0.text?.hasPrefix(bytes: "!") == true }) else { continue }
+            warning(key, "\(item.described) excludes nothing: this list has no exceptions; list only what should match")
+        }
+    }
+
     /// Reads a list of numeric IP addresses, without ports.
     func addresses(_ key: String, _ expectation: String) -> [String] {
         values(key, expectation) { IPAddress($0) == nil ? nil : $0 }

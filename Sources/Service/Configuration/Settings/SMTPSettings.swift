@@ -83,7 +83,8 @@ extension Setting {
                 .list("patterns of domains", expecting: #"a domain such as "example.com""#) {
                     $0.contains("@") ? nil : Glob($0)
                 }, "the only sender domains that are accepted", default: "all",
-                example: .commented(#"["example.com", "*.example.com"]"#)),
+                example: .commented(#"["example.com", "*.example.com"]"#)
+            ).checked { $1.warnOfExceptions(in: "senderDomains") },
             Setting("earlyTalkers", \.smtp.earlyTalkers, .choice(), "for clients that do not wait for replies"),
             Setting(
                 "tarpit", \.smtp.tarpit, .duration(from: .zero, to: .minutes(1)),

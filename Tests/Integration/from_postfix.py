@@ -383,6 +383,8 @@ def transport_settings():
             (f"smtpd_tls_chain_files = {key}, {pem}\nsmtpd_tls_security_level = encrypt\nsmtpd_tls_req_ccert = yes\n"
              f"smtpd_tls_CAfile = {pem}\nsmtpd_recipient_limit = 200", MASTER,
              ['clientCertificate: "required"', f'clientCaFile: "{pem}"', "maximumRecipients: 200"], ""),
+            ("smtp_sasl_auth_enable = yes\nsmtp_sasl_password_maps = static:me:/etc/tokens/me", MASTER, [], "XOAUTH2"),
+            ("smtp_sasl_auth_enable = yes\nsmtp_sasl_password_maps = static:me:/abc", MASTER, ["passwordFile"], ""),
             ("", screened, ['address: "0.0.0.0:25"'], "the tests of postscreen"),
             ("postscreen_access_list = reject", screened, ["relayFrom: []"], "postscreen_access_list may reject"),
         ):

@@ -194,7 +194,21 @@ final class Upstreams {
             converter.note(entry.origin, "not converted: expected USER:PASSWORD")
             return nil
         }
+        guard !isOAuthToken(password, parameters) else {
+            converter.note(
+                entry.origin,
+                "not converted: this OAuth 2 login (XOAUTH2) has a token or its file in place of a password. Before "
+                    + "the cut-over, add the login with baton setup --provider google or microsoft365, or set oauth")
+            return nil
+        }
         return (user, password)
+    }
+
+    /// The XOAUTH2 plugins for Cyrus SASL take an access token, or the path of a file with tokens, as the password.
+    private func isOAuthToken(_ password: String, _ parameters: Parameters) -> Bool {
+        let mechanisms = parameters.peek("smtp_sasl_mechanism_filter").lowercased().words
+        let directories = mechanisms.contains("xoauth2") ? ["/"] : ["/etc/", "/var/"]
+        return mechanisms == ["xoauth2"] || directories.contains(where: password.hasPrefix(bytes:))
     }
 
     private func lookUp(_ keys: [String], in table: LookupTable) -> LookupTable.Entry? {

@@ -18,7 +18,7 @@ extension Node {
 
     private mutating func room() -> Reply? {
         if configuration.upstreams.isEmpty {
-            return Reply(451, 4, 3, 5, "No upstream is configured: set upstreams in baton.json5, then reload it")
+            return Reply(451, 4, 3, 5, "No upstream is configured: add one with baton setup")
         }
         if diskSpace.isLow { return Reply(452, 4, 3, 1, "Disk space is low, try again later") }
         if diskWatch.isStalled || state == .stalled {

@@ -40,12 +40,16 @@ extension UpstreamReport {
                 + (left > 0 ? "tries it again in \(Duration.seconds(left).short)" : "is restoring its share")
         }
         let isStuck = inRow > 0 && trouble.failureShare > 0.9 && router.monitor.results[lane].isCurrent(at: now.instant)
+        // A port that waits for a TLS handshake looks slow until the greeting times out.
+        let isSilent = health.lastContact == nil && trouble.reply == nil && trouble.delaySeconds != nil
+        let mistake = isSilent ? upstream.likelyMistake(behind: .init(stage: .greeting, text: "timed out")) : nil
         return Problem(
             .upstreamFailing, severity: trouble.movedTo.isEmpty && isStuck ? .degraded : .warning, subject: name,
             summary: "\(name) "
                 + (symptoms.isEmpty ? "accepts less mail than is waiting" : symptoms.joined(separator: " and ")),
             says: trouble.reply, effect: effect, baton: baton,
-            you: "check the provider's status page and your account: baton upstreams show \(name) · once it is fixed: "
+            you: (mistake.map { "\($0) · " } ?? "")
+                + "check the provider's status page and your account: baton upstreams show \(name) · once it is fixed: "
                 + "baton upstreams reset \(name)")
     }
 

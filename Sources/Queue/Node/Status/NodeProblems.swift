@@ -20,7 +20,8 @@ extension Node {
                 Problem(
                     .noUpstream, severity: .degraded, summary: "no upstream is configured",
                     effect: "the node accepts no mail", baton: "does not fall back to direct delivery",
-                    you: "set upstreams in /etc/baton/baton.json5 (baton config example), then: baton reload"
+                    you:
+                        "add one: baton setup --upstream HOST:PORT --start · for providers and logins: baton help setup"
                 ))
         }
         problems +=

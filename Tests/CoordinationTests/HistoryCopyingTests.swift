@@ -62,7 +62,8 @@ private final class Simulation {
         let first = cluster.anyNode()
         let second = (first + 1) % cluster.nodes.count
         let journal = "journal-\(first)"
-        var position = expected[day]?[journal] ?? .init(frames: 3, nodes: "\(first) \(second)", hasRows: true, notes: 0)
+        var position =
+            expected[day]?[journal] ?? .init(frames: 3, nodes: "\(first) \(second)", events: 0, hasRows: true, notes: 0)
         if cluster.random.chance(0.3) { position.notes? += 1 } else { position.frames += 1 }
         expected[day, default: [:]][journal] = position
         for node in [first, second] {

@@ -105,7 +105,8 @@ struct NoteTests {
     func plan() {
         func plan(_ counts: [Int], after earlier: CopyPlan? = nil) -> CopyPlan {
             let inventories = zip(["a", "b"], counts).map {
-                CopyPlan.Inventory(node: $0, segments: ["j": .init(frames: 1, nodes: "a b", events: 1, notes: $1)])
+                CopyPlan.Inventory(
+                    node: $0, segments: ["j": .init(frames: 1, nodes: "a b", events: 1, hasRows: true, notes: $1)])
             }
             return CopyPlan(day: 1, me: "b", inventories: inventories, copies: 2, earlierNotes: earlier?.notes ?? [:])
         }

@@ -12,14 +12,13 @@ package struct ContactRequest {
     /// Whether one of the contact's values is an explicit no, which withdraws an earlier opt-in.
     package var isRefusal = false
 
-    /// - Parameter withOrigin: False for nodes before 0.3.0, which reject `origin` and `optIn`.
-    package func json(withOrigin: Bool) -> JSON {
+    package var json: JSON {
         let isExcluded = consent >= .neverSubscribed
         return .object([
             "email": .text(address), "attributes": .members(attributes.map { ($0, .text($1)) }),
             "unsubscribed": isExcluded ? time.map(JSON.text) ?? .literal("true") : .absent,
-            "origin": withOrigin && isExcluded ? .text(origin) : .absent,
-            "optIn": withOrigin && consent == .subscribed ? .literal("true") : .absent,
+            "origin": isExcluded ? .text(origin) : .absent,
+            "optIn": consent == .subscribed ? .literal("true") : .absent,
         ])
     }
 }

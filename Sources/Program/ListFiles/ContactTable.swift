@@ -17,11 +17,10 @@ package struct ContactTable: Sendable {
     package private(set) var refused: [(line: Int, text: String)] = []
     package private(set) var attributes: [String] = []
 
-    /// - Parameter withOrigins: Whether the node accepts the origins of opt-outs.
-    package init(_ file: ImportFile, key: String, withOrigins: Bool, subscribers: Subscribers? = nil) throws {
+    package init(_ file: ImportFile, key: String, subscribers: Subscribers? = nil) throws {
         let names = file.columns.map(\.attribute)
         attributes = names.compactMap(\.self)
-        try file.forEachRow { add($0, names, subscribers, key: key, withOrigin: withOrigins) }
+        try file.forEachRow { add($0, names, subscribers, key: key) }
         rows.sort { $0.id < $1.id }
     }
 
@@ -52,7 +51,7 @@ package struct ContactTable: Sendable {
     }
 
     private mutating func add(
-        _ row: ImportFile.Row, _ names: [String?], _ subscribers: Subscribers?, key: String, withOrigin: Bool
+        _ row: ImportFile.Row, _ names: [String?], _ subscribers: Subscribers?, key: String
     ) {
         if let defect = row.defect { return refused.append((row.line, defect)) }
         var contact = ContactRequest(
@@ -70,7 +69,7 @@ package struct ContactTable: Sendable {
             return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + note))
         }
         let start = json.count
-        json += contact.json(withOrigin: withOrigin).bytes
+        json += contact.json.bytes
         rows.append(
             Row(
                 line: row.line, id: Contact.id(of: row.address, key: key),

@@ -36,12 +36,12 @@ private struct ListChange: Encodable {
         return try client.call(Endpoints.addContacts[list], json: JSON.members(members).bytes)
     }
 
-    /// Sends an empty dry run to learn the list's API key, whether the list exists, and whether the node supports `origin`.
-    func probe(_ list: String, _ client: AdminClient) throws -> (key: String, exists: Bool, hasOrigins: Bool) {
+    /// Sends an empty dry run to learn the list's API key, and whether the list exists.
+    func probe(_ list: String, _ client: AdminClient) throws -> (key: String, exists: Bool) {
         var request = self
         request.dryRun = true
         let response = try request.post(.list([]), to: list, client)
-        return (response.key, !response.created, response.optedIn != nil)
+        return (response.key, !response.created)
     }
 
     /// - Parameter lines: The line of each item in its file.
@@ -84,7 +84,7 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let words = try arguments.plain(2...2, "the list's name and a file")
     let (list, client) = (try listName(words[0]), try AdminClient(arguments))
     var change = ListChange(arguments)
-    let (key, exists, hasOrigins) = try change.probe(list, client)
+    let (key, exists) = try change.probe(list, client)
     let file = try ImportFile(path: words[1], of: .contacts, arguments)
     var subscribers = Subscribers(readLike: file)
     if exists, file.states(.neverSubscribed) {
@@ -92,7 +92,7 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
             if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
         }
     }
-    var table = try ContactTable(file, key: key, withOrigins: hasOrigins, subscribers: subscribers)
+    var table = try ContactTable(file, key: key, subscribers: subscribers)
     change.columns = file.mapping
     guard !table.rows.isEmpty || !table.refused.isEmpty else { throw CommandFailure("\(words[1]) has no contacts") }
     guard table.rows.count <= ContactsChange.maximumInList else {
@@ -199,8 +199,7 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
     var change = ListChange(arguments)
     var contact = try ContactRequest(words[1], attributes)
     let (list, client) = (try listName(words[0]), try AdminClient(arguments))
-    let (_, exists, hasOrigins) = try change.probe(list, client)
-    if exists, contact.isRefusal {
+    if try change.probe(list, client).exists, contact.isRefusal {
         let found = try client.call(
             Endpoints.contacts[listName(words[0])].query("email", words[1]).query("key", arguments.text("key")))
         var subscribers = Subscribers()
@@ -209,8 +208,7 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
         }
         subscribers.markWithdrawal(&contact, origin: "operator")
     }
-    let json = contact.json(withOrigin: hasOrigins)
-    change.add(try change.post(.list([json]), to: list, client), lines: [1])
+    change.add(try change.post(.list([contact.json]), to: list, client), lines: [1])
     return try change.report(
         words[0], counts: change.additions, withLines: false, arguments)
 }

@@ -50,7 +50,7 @@ package struct ContactsChange: Codable, Sendable {
     package var added = 0, updated = 0, removed = 0, unchanged = 0
     /// The unsubscribes that the request recorded.
     package var unsubscribed = 0
-    /// How many of `unsubscribed` a later opt-in can undo. Nodes before 0.3.0 omit this, `optedIn` and `stillUnsubscribed`.
+    /// How many of `unsubscribed` a later opt-in can undo. A removal omits this, `optedIn` and `stillUnsubscribed`.
     package var neverSubscribed: Int?
     /// The number of never-subscribed contacts that the request opted in.
     package var optedIn: Int?

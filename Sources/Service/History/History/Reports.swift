@@ -55,9 +55,7 @@ extension HistoryService {
     private static func counters(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
         var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
         for answer in answers {
-            let firstDay = answer.since.flatMap { WallTime(rfc3339: $0) }.map(MailHistory.day) ?? .max
-            for (segment, var position) in answer.positions ?? [:] {
-                position.hasRows = position.hasRows ?? (ReportQuery.day(ofSegment: segment) >= firstDay)
+            for (segment, position) in answer.positions ?? [:] {
                 holders[segment, default: []].append((answer.node, position))
             }
         }
@@ -65,7 +63,7 @@ extension HistoryService {
         return holders.compactMapValues { holders in
             func rank(_ position: MailHistory.Position) -> (Int, Int, Int, Int) {
                 (
-                    needsRows && position.hasRows == true ? 1 : 0, position.events ?? 0,
+                    needsRows && position.hasRows ? 1 : 0, position.events,
                     position.frames, position.notes ?? -1
                 )
             }

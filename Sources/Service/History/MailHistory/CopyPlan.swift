@@ -48,7 +48,7 @@ package struct CopyPlan: Hashable, Sendable {
             let replicas = best.nodeNames
             let candidates = idle.filter(replicas.contains) + idle.filter { !replicas.contains($0) }
             guard candidates.prefix(max(0, missing)).contains(me) else { continue }
-            let source = complete.first { $0.position.hasRows == true } ?? complete[0]
+            let source = complete.first { $0.position.hasRows } ?? complete[0]
             wanted[source.node, default: []].append(journal)
         }
     }

@@ -134,7 +134,7 @@ extension MailHistory {
             let present = try database.segments(of: file)
             for segment in segments where present[segment.journal]?.isBehind(segment.position) ?? true {
                 try segment.write(to: database, erasures)
-                if !hasRows || segment.position.hasRows != true { try database.add(flags: .trimmed) }
+                if !hasRows || !segment.position.hasRows { try database.add(flags: .trimmed) }
             }
             // Notes were copied with the rows, but their totals still differ if either node has dropped rows.
             let stored = try database.segments(of: file)

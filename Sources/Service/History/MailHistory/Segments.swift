@@ -9,14 +9,14 @@ extension MailHistory {
         package var frames: Int
         /// The node that opened the journal, then the other replicas.
         package var nodes: String
-        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals skipped frames. Nil from an older node.
-        package var events: Int?
-        /// Whether the day still has its finished messages. Nil from an older node.
-        package var hasRows: Bool?
-        /// How many notes are counted. Nil from an older node.
+        /// How many acceptances and outcomes are counted. Unlike `frames`, it reveals skipped frames.
+        package var events: Int
+        /// Whether the day still has its finished messages.
+        package var hasRows: Bool
+        /// How many notes are counted. Nil in backups of 0.2.0.
         package var notes: Int?
 
-        package init(frames: Int, nodes: String, events: Int? = nil, hasRows: Bool? = nil, notes: Int? = nil) {
+        package init(frames: Int, nodes: String, events: Int, hasRows: Bool, notes: Int? = nil) {
             self.notes = notes
             self.frames = frames
             self.nodes = nodes
@@ -26,7 +26,7 @@ extension MailHistory {
 
         package var nodeNames: [String] { nodes.split(separator: " ").map(String.init) }
 
-        func isBehind(_ other: Position) -> Bool { (events ?? 0, frames) < (other.events ?? 0, other.frames) }
+        func isBehind(_ other: Position) -> Bool { (events, frames) < (other.events, other.frames) }
         func lacksNotes(of other: Position) -> Bool { notes ?? .max < other.notes ?? 0 }
     }
 

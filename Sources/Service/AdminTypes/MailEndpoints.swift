@@ -1,6 +1,6 @@
+package import MailAPI
 internal import FoundationEssentials
 internal import HTTP
-internal import MailAPI
 package import NodeServices
 
 extension Endpoints {
@@ -53,7 +53,7 @@ extension BansRequest: EndpointRequest {
     }
 }
 
-package struct QuarantineDecision: EndpointRequest, Encodable {
+package struct QuarantineDecision: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var by: String?
@@ -62,13 +62,11 @@ package struct QuarantineDecision: EndpointRequest, Encodable {
         self.by = by
     }
 
-    package init(body: JSONBody) throws(ServiceError) {
-        try body.readFields { _ in }
-    }
+    package init(_ fields: inout ObjectReader) throws(RequestError) {}
 }
 
 /// Selects a sender's mail for a reputation hold.
-package struct SenderRequest: EndpointRequest, Encodable {
+package struct SenderRequest: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var user, client, to, broadcast, list, tag, content, traffic: String?
@@ -77,17 +75,15 @@ package struct SenderRequest: EndpointRequest, Encodable {
 
     package init() {}
 
-    package init(body: JSONBody) throws(ServiceError) {
-        try body.readFields { fields throws(RequestError) in
-            user = try fields.text("user")
-            client = try fields.text("client")
-            to = try fields.text("to")
-            broadcast = try fields.text("broadcast")
-            list = try fields.nonEmptyText("list")
-            tag = try fields.nonEmptyText("tag")
-            content = try fields.nonEmptyText("content")
-            traffic = try fields.nonEmptyText("traffic")
-            dryRun = try fields.boolean("dryRun")
-        }
+    package init(_ fields: inout ObjectReader) throws(RequestError) {
+        user = try fields.text("user")
+        client = try fields.text("client")
+        to = try fields.text("to")
+        broadcast = try fields.text("broadcast")
+        list = try fields.nonEmptyText("list")
+        tag = try fields.nonEmptyText("tag")
+        content = try fields.nonEmptyText("content")
+        traffic = try fields.nonEmptyText("traffic")
+        dryRun = try fields.boolean("dryRun")
     }
 }

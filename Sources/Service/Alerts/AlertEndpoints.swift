@@ -1,5 +1,5 @@
+package import MailAPI
 internal import HTTP
-internal import MailAPI
 package import NodeServices
 
 extension Endpoints {
@@ -13,7 +13,7 @@ extension Endpoints {
     package static let alertLedgers = QueryEndpoint<[String: AlertLedger]>.peer("GET", "alerts/ledgers")
 }
 
-package struct AlertRequest: EndpointRequest, Encodable {
+package struct AlertRequest: StrictRequest, Encodable {
     package static let fields = BodyField.all(in: Self())
 
     package var name, url, format: String?
@@ -23,15 +23,13 @@ package struct AlertRequest: EndpointRequest, Encodable {
 
     package init() {}
 
-    package init(body: JSONBody) throws(ServiceError) {
-        try body.readFields { fields throws(RequestError) in
-            name = try fields.text("name")
-            url = try fields.text("url")
-            allowPrivate = try fields.boolean("allowPrivate") ?? false
-            format = try fields.text("format")
-            from = try fields.text("from")
-            to = try fields.texts("to")
-            severity = try fields.text("severity")
-        }
+    package init(_ fields: inout ObjectReader) throws(RequestError) {
+        name = try fields.text("name")
+        url = try fields.text("url")
+        allowPrivate = try fields.boolean("allowPrivate") ?? false
+        format = try fields.text("format")
+        from = try fields.text("from")
+        to = try fields.texts("to")
+        severity = try fields.text("severity")
     }
 }

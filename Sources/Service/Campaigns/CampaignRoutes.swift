@@ -1,4 +1,3 @@
-package import MailAPI
 package import NodeServices
 
 /// An HTTP API that serves lists and broadcasts. Both the admin API and the sending API conform, with the same paths.
@@ -74,14 +73,8 @@ extension RoutedRequest {
 }
 
 /// A body that rejects every unknown field, because a misspelt one could send mail to the wrong people.
-package protocol CampaignRequest: EndpointRequest {
-    init(_ fields: inout ObjectReader) throws(RequestError)
-}
+package protocol CampaignRequest: StrictRequest {}
 
 extension CampaignRequest {
     package static var checksOwnFields: Bool { true }
-
-    package init(body: JSONBody) throws(ServiceError) {
-        self = try body.readFields { fields throws(RequestError) in try Self(&fields) }
-    }
 }

@@ -23,10 +23,7 @@ package struct ObjectReader {
         unread = Set(members.keys)
     }
 
-    /// An empty body counts as an empty object.
-    package init(json: [UInt8]) throws(RequestError) {
-        try self.init(json.isEmpty ? .object([]) : JSONReader.read(RequestBody(json)))
-    }
+    package init(json: ParsedJSON) throws(RequestError) { try self.init(json.node) }
 
     package func path(_ name: String) -> String { path.isEmpty ? name : "\(path).\(name)" }
 

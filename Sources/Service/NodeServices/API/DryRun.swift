@@ -14,47 +14,36 @@ extension EndpointDescription {
             throw DryRunField.misplaced(item.name)
         }
         guard dryRun != .checkedByHandler, body.bytes.contains(where: { $0 > UInt8(ascii: " ") }) else { return false }
-        let malformed = BadRequest("expected JSON in the request body; nothing was done")
-        guard let decoder = body.decoder else { throw malformed }
-        do { return try DryRunField(from: decoder).isSet } catch { throw error as? BadRequest ?? malformed }
+        guard let tree = body.tree else { throw BadRequest("expected JSON in the request body; nothing was done") }
+        return try DryRunField.isSet(in: tree)
     }
 }
 
 /// Searches a JSON value, at every depth, for `dryRun` in any spelling.
-private struct DryRunField: Decodable {
-    private struct Key: CodingKey {
-        let stringValue: String
-        var intValue: Int? { nil }
-
-        init(stringValue: String) { self.stringValue = stringValue }
-        init?(intValue: Int) { nil }
-    }
-
+private enum DryRunField {
     /// Bounds the recursion; real requests have three levels.
     private static let maximumDepth = 16
 
-    private(set) var isSet = false
-
-    init(from decoder: any Decoder) throws {
-        let depth = decoder.codingPath.count
-        guard depth < DryRunField.maximumDepth else { throw BadRequest("the request body is nested too deeply") }
-        if let object = try? decoder.container(keyedBy: Key.self) {
-            for key in object.allKeys {
-                guard DryRunField.resembles(key.stringValue) else {
-                    _ = try object.decode(DryRunField.self, forKey: key)
+    static func isSet(in tree: some JSONTree, depth: Int = 0) throws(BadRequest) -> Bool {
+        guard depth < maximumDepth else { throw BadRequest("the request body is nested too deeply") }
+        var isDryRun = false
+        if let members = tree.members {
+            for (name, value) in members {
+                guard resembles(name) else {
+                    _ = try isSet(in: value, depth: depth + 1)
                     continue
                 }
-                if try object.decodeNil(forKey: key) { continue }
-                guard depth == 0, key.stringValue == "dryRun", let value = try? object.decode(Bool.self, forKey: key)
-                else { throw DryRunField.misplaced(key.stringValue) }
-                isSet = value
+                if value.isNull { continue }
+                guard depth == 0, name == "dryRun", let flag = value.boolean else { throw misplaced(name) }
+                isDryRun = flag
             }
-        } else if var array = try? decoder.unkeyedContainer() {
-            while !array.isAtEnd { _ = try array.decode(DryRunField.self) }
-        } else if depth == 0, try !decoder.singleValueContainer().decodeNil() {
+        } else if let items = tree.items {
+            for item in items { _ = try isSet(in: item, depth: depth + 1) }
+        } else if depth == 0, !tree.isNull {
             // Reject a scalar body. It may be a string that contains a JSON object, if the client encoded it twice.
             throw BadRequest("expected a JSON object in the request body; nothing was done")
         }
+        return isDryRun
     }
 
     /// Whether the name looks like `dryRun`, or like `test`, which is the sending API's name for that flag.

@@ -1,3 +1,5 @@
+package import MailAPI
+
 /// The body of a request to an endpoint.
 package protocol EndpointRequest: Sendable {
     /// The known fields, usually from `BodyField.all(in:)`.
@@ -10,6 +12,17 @@ package protocol EndpointRequest: Sendable {
 
 extension EndpointRequest {
     package static var checksOwnFields: Bool { false }
+}
+
+/// A body that is read field by field, and rejects the fields that it does not read.
+package protocol StrictRequest: EndpointRequest {
+    init(_ fields: inout ObjectReader) throws(RequestError)
+}
+
+extension StrictRequest {
+    package init(body: JSONBody) throws(ServiceError) {
+        self = try body.readFields { fields throws(RequestError) in try Self(&fields) }
+    }
 }
 
 /// A body that several endpoints share, each with some of its fields.
@@ -50,8 +63,7 @@ package struct Attribution: EndpointRequest, Codable {
 
     /// Ignores what is invalid, so that one field does not hide the other.
     package init(body: JSONBody) {
-        let fields = try? body.decoder?.container(keyedBy: CodingKeys.self)
-        by = try? fields?.decode(String.self, forKey: .by)
-        reason = try? fields?.decode(String.self, forKey: .reason)
+        by = body.tree?.text(of: CodingKeys.by.stringValue)
+        reason = body.tree?.text(of: CodingKeys.reason.stringValue)
     }
 }

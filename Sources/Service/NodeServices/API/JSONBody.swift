@@ -1,16 +1,29 @@
+internal import MailAPI
 internal import FoundationEssentials
-package import MailAPI
 
 /// A request's body, parsed once for the route table's checks and for the request type.
 package struct JSONBody {
     package let bytes: [UInt8]
+    private var decoder: (any Decoder)?
+    /// Replaces `decoder` for a `StrictRequest`.
+    private var parsed: ParsedJSON?
+
     /// Nil if the body is not JSON.
-    let decoder: (any Decoder)?
+    var tree: (any JSONTree)? {
+        if let parsed { return parsed }
+        return decoder.map(DecoderTree.init)
+    }
 
     package var isEmpty: Bool { bytes.isEmpty }
 
     /// The body is valid only during `work`, because `JSONDecoder` lends its parsed form only to an initializer.
-    static func parse<Value>(_ bytes: [UInt8], _ work: @escaping (JSONBody) throws -> Value) throws -> Value {
+    static func parse<Value>(
+        _ bytes: [UInt8], for request: any EndpointRequest.Type, _ work: @escaping (JSONBody) throws -> Value
+    ) throws -> Value {
+        // `readFields` reports a syntax error, after the route table's checks.
+        if request is any StrictRequest.Type, let parsed = try? ParsedJSON(bytes) {
+            return try work(JSONBody(bytes: bytes, parsed: parsed))
+        }
         let visit: Visitor<Value>.DecodingConfiguration = { try work(JSONBody(bytes: bytes, decoder: $0)) }
         guard !bytes.isEmpty,
             let visitor = try? JSONDecoder().decode(Visitor<Value>.self, from: Data(bytes), configuration: visit)
@@ -58,12 +71,13 @@ package struct JSONBody {
         }
     }
 
-    /// Rejects the fields that `read` does not consume. It parses the body with the reader of the sending API.
-    package func readFields<Value>(_ read: (inout ObjectReader) throws(RequestError) -> Value) throws(ServiceError)
+    /// Rejects the fields that `read` does not consume.
+    func readFields<Value>(_ read: (inout ObjectReader) throws(RequestError) -> Value) throws(ServiceError)
         -> Value
     {
         do throws(RequestError) {
-            var fields = try ObjectReader(json: bytes)
+            let json = if let parsed { parsed } else { try ParsedJSON(bytes) }
+            var fields = try ObjectReader(json: json)
             fields.ignore("by", "reason")
             let value = try read(&fields)
             try fields.end()

@@ -42,7 +42,8 @@ package struct RouteTable<Context: Sendable>: Sendable {
             if case .user = principal { try RequestLimits.checkQuery(of: request) }
             try RequestLimits.checkBody(of: request)
             let (route, parameter) = try route(for: request, from: principal)
-            let (attribution, warnings, handler) = try JSONBody.parse(request.body) { body in
+            let (attribution, warnings, handler) = try JSONBody.parse(request.body, for: route.endpoint.requestType) {
+                body in
                 let attribution = Attribution(body: body)
                 try RequestLimits.check(request.user ?? attribution.by, "by", atMost: RequestLimits.name)
                 try RequestLimits.check(attribution.reason, "reason", atMost: RequestLimits.reason)

@@ -6,15 +6,13 @@ extension EndpointDescription {
     /// Throws for an unknown field that looks like a misspelling of a known one, because ignoring it could drop a limit or a
     /// filter. Other unknown fields only get a warning, since a newer client may send them.
     func checkFields(of body: JSONBody, from principal: Principal) throws(ServiceError) -> [String] {
-        guard case .user = principal, method == "POST", !requestType.checksOwnFields, let decoder = body.decoder else {
+        guard case .user = principal, method == "POST", !requestType.checksOwnFields, let tree = body.tree else {
             return []
         }
         let fields = fields
         var known = ["": fields.map(\.name) + ["by", "reason", "dryRun"]]
         for field in fields where !field.members.isEmpty { known[field.name] = field.members.map(\.name) }
-        // A malformed body is reported when it is decoded.
-        let unknown = try? UnknownFields(in: decoder, known: known, parent: "")
-        let found = (unknown?.found ?? []).sorted { $0.path < $1.path }
+        let found = UnknownField.all(in: tree, known: known).sorted { $0.path < $1.path }
         guard found.count <= 100 else {
             throw ServiceError("the body has \(found.count) unknown fields; nothing was done")
         }
@@ -39,36 +37,25 @@ extension HTTPResponse {
     }
 }
 
-private struct UnknownFields {
-    struct Field: CodingKey, Hashable {
-        var parent = ""
-        let name: String
-        var path: String { (parent.isEmpty ? "" : parent + ".") + name.truncated(toBytes: 100) }
-        var stringValue: String { name }
-        var intValue: Int? { nil }
+private struct UnknownField: Hashable {
+    /// Empty at the top level.
+    let parent: String
+    let name: String
 
-        init(stringValue: String) { name = stringValue }
-        init?(intValue: Int) { nil }
-    }
+    var path: String { (parent.isEmpty ? "" : parent + ".") + name.truncated(toBytes: 100) }
 
-    private(set) var found: Set<Field> = []
-
-    /// - Parameter known: The field names by parent, which is empty at the top level.
-    init(in decoder: any Decoder, known: [String: [String]], parent: String) throws {
-        if let object = try? decoder.container(keyedBy: Field.self) {
-            for var key in object.allKeys {
-                key.parent = parent
-                if known[parent]?.contains(key.name) != true {
-                    found.insert(key)
-                } else if parent.isEmpty, known[key.name] != nil {
-                    found.formUnion(
-                        try Self(in: object.superDecoder(forKey: key), known: known, parent: key.name).found)
-                }
-            }
-        } else if decoder.codingPath.count == 1, var list = try? decoder.unkeyedContainer() {
-            while !list.isAtEnd {
-                found.formUnion(try Self(in: list.superDecoder(), known: known, parent: parent).found)
+    /// - Parameter known: The field names by parent.
+    static func all(in object: some JSONTree, known: [String: [String]], parent: String = "") -> Set<Self> {
+        var found: Set<Self> = []
+        for (name, value) in object.members ?? [] {
+            if known[parent]?.contains(name) != true {
+                found.insert(Self(parent: parent, name: name))
+            } else if parent.isEmpty, known[name] != nil {
+                found.formUnion(all(in: value, known: known, parent: name))
+                guard let items = value.items else { continue }
+                for item in items { found.formUnion(all(in: item, known: known, parent: name)) }
             }
         }
+        return found
     }
 }

@@ -177,11 +177,8 @@ struct KeyAccount: Account, CampaignAPI {
     }
 
     func forward(_ call: MailAPIRequest) async -> (status: Int, json: [UInt8]) {
-        let path = "/" + call.path.split(bytes: "/").joined(separator: "/")
-        var request = HTTPRequest(method: call.method, path: path, query: call.query)
-        (request.body, request.user) = (call.body.withBytes(call.body.all) { Array($0) }, key.name)
         let response = await KeyAccount.routes.respond(
-            to: request, from: .user(name: key.name, role: .operate), in: self)
+            to: call, from: .user(name: key.name, role: .operate), user: key.name, in: self)
         return (response.status, response.body)
     }
 

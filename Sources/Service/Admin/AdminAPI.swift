@@ -73,7 +73,7 @@ package struct AdminAPI: HTTPService {
                     503, "nothing was changed, because this node cannot catch up with a majority; see baton status")
             }
             func respond() async -> HTTPResponse {
-                await AdminAPI.routes.respond(to: request, from: principal, in: self)
+                await AdminAPI.routes.respond(to: request, from: principal, user: request.user, in: self)
             }
             let response: HTTPResponse
             if request.path == path {

@@ -1,4 +1,3 @@
-internal import HTTP
 internal import Primitives
 
 /// Limits that apply to every route of the admin API (`ops/docs/http.md`, 'Limits'). They keep journal and audit log entries small,
@@ -26,7 +25,7 @@ package enum RequestLimits {
         throw ServiceError("\(field): expected at most \(limit) bytes, got \(count); shorten it")
     }
 
-    static func checkQuery(of request: HTTPRequest) throws(ServiceError) {
+    static func checkQuery(of request: some RoutableRequest) throws(ServiceError) {
         var counts: [String: Int] = [:]
         for (name, value) in request.query {
             try check(value, name, atMost: parameter)
@@ -37,9 +36,9 @@ package enum RequestLimits {
         }
     }
 
-    static func checkBody(of request: HTTPRequest) throws(ServiceError) {
-        guard !request.body.isEmpty else { return }
-        guard JSONSize(of: request.body).values <= jsonValues else {
+    static func checkBody(_ body: [UInt8]) throws(ServiceError) {
+        guard !body.isEmpty else { return }
+        guard JSONSize(of: body).values <= jsonValues else {
             throw ServiceError("the body has more than \(jsonValues) JSON values; split the request", .tooLarge)
         }
     }

@@ -2,14 +2,14 @@ internal import HTTP
 
 extension EndpointDescription {
     /// Throws if the request asks for a dry run that the handler would not honour.
-    func checkDryRun(of request: HTTPRequest, _ body: JSONBody) throws(BadRequest) {
+    func checkDryRun(of request: some RoutableRequest, _ body: JSONBody) throws(BadRequest) {
         guard let dryRun, try isDryRun(request, body), dryRun == .rejected else { return }
-        throw BadRequest("dryRun: \(request.path) has no dry run, so nothing was done; omit it to make the change")
+        throw BadRequest("dryRun: \(request.routePath) has no dry run, so nothing was done; omit it to make the change")
     }
 
     /// Whether the body has `"dryRun": true`. A misspelled or misplaced flag is an error, because ignoring it would execute a
     /// request that was meant as a dry run.
-    private func isDryRun(_ request: HTTPRequest, _ body: JSONBody) throws(BadRequest) -> Bool {
+    private func isDryRun(_ request: some RoutableRequest, _ body: JSONBody) throws(BadRequest) -> Bool {
         if let item = request.query.first(where: { DryRunField.resembles($0.name) && $0.value != "false" }) {
             throw DryRunField.misplaced(item.name)
         }

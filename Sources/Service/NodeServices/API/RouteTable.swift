@@ -14,12 +14,12 @@ package struct RouteTable<Context: Sendable>: Sendable {
 
     /// Finds the route from the request's head alone. Throws if there is none, or the caller may not use it.
     package func route(
-        for head: HTTPRequest, from principal: Principal
+        for head: some RoutableRequest, from principal: Principal
     ) throws(BadRequest) -> (route: HTTPRoute<Context>, parameter: String) {
         guard ["GET", "POST"].contains(head.method) else {
             throw BadRequest("expected GET or POST, got \(head.method)", status: 405)
         }
-        let segments = head.path.removing(prefix: Endpoints.prefix)?.split(bytes: "/") ?? []
+        let segments = head.routePath.removing(prefix: Endpoints.prefix)?.split(bytes: "/") ?? []
         for index in patterns.indices {
             guard let parameter = RouteTable.match(segments, patterns[index]),
                 routes[index].endpoint.method == head.method
@@ -32,29 +32,32 @@ package struct RouteTable<Context: Sendable>: Sendable {
             default: return (route, parameter)
             }
         }
-        throw BadRequest("no such route: \(head.method) \(head.path)", status: 404)
+        throw BadRequest("no such route: \(head.method) \(head.routePath)", status: 404)
     }
 
-    package func respond(to request: HTTPRequest, from principal: Principal, in context: Context) async -> HTTPResponse
-    {
+    /// - Parameter user: The authenticated name, which overrides `by` in the body.
+    package func respond(
+        to request: some RoutableRequest, from principal: Principal, user: String? = nil, in context: Context
+    ) async -> HTTPResponse {
         do {
             // Peers are exempt from the query limits, because they put long lists of ids into one parameter.
             if case .user = principal { try RequestLimits.checkQuery(of: request) }
-            try RequestLimits.checkBody(of: request)
+            let bytes = request.bodyBytes
+            try RequestLimits.checkBody(bytes)
             let (route, parameter) = try route(for: request, from: principal)
-            let (attribution, warnings, handler) = try JSONBody.parse(request.body, for: route.endpoint.requestType) {
+            let (attribution, warnings, handler) = try JSONBody.parse(bytes, for: route.endpoint.requestType) {
                 body in
                 let attribution = Attribution(body: body)
-                try RequestLimits.check(request.user ?? attribution.by, "by", atMost: RequestLimits.name)
+                try RequestLimits.check(user ?? attribution.by, "by", atMost: RequestLimits.name)
                 try RequestLimits.check(attribution.reason, "reason", atMost: RequestLimits.reason)
                 let warnings = try route.endpoint.checkFields(of: body, from: principal)
                 try route.endpoint.checkDryRun(of: request, body)
                 return (attribution, warnings, try route.prepare(body))
             }
             let routed = RoutedRequest(
-                path: request.path, parameter: parameter, query: request.query, client: request.client,
+                path: request.routePath, parameter: parameter, query: request.query, client: request.client,
                 principal: principal,
-                by: request.user ?? attribution.by ?? "admin", reason: attribution.reason ?? "",
+                by: user ?? attribution.by ?? "admin", reason: attribution.reason ?? "",
                 auditAction: route.endpoint.audit)
             return try await handler(context, routed).withShortError.adding(fieldWarnings: warnings)
         } catch {

@@ -37,8 +37,9 @@ extension Endpoints {
         .post("domains/{name}/activate", .administer, audit: "domain activate", needsMajority: true)
     package static let removeDomain = Endpoint<Attribution, DoneAnswer>
         .post("domains/{name}/remove", .administer, audit: "domain remove")
-    package static let keyMail = QueryEndpoint<[String]>.peer("GET", "key-mail")
-    package static let storedResponses = QueryEndpoint<[StoredResponse]>.peer("GET", "requests")
+    package static let keyMail = Endpoint<Query<KeyMailParameter>, [String]>.peer("GET", "key-mail")
+    package static let storedResponses = Endpoint<Query<StoredResponsesParameter>, [StoredResponse]>.peer(
+        "GET", "requests")
     package static let storedResponse = QueryEndpoint<StoredResponse>.peer("GET", "requests/{name}")
     package static let storeResponses = Endpoint<[StoredResponse], HTTPResponse>.peer("POST", "requests")
 }
@@ -60,3 +61,7 @@ extension DomainRequest: SharedRequest {
 }
 
 extension StoredResponse: PeerRequest {}
+
+package enum KeyMailParameter: String, QueryParameter { case user, senderDomain, batch, limit }
+
+package enum StoredResponsesParameter: String, QueryParameter { case since }

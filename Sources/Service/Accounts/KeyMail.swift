@@ -19,18 +19,18 @@ extension NodeServices {
     /// Returns the ids of up to `limit` messages that are not cancelled yet, and the live nodes that did not respond. A
     /// dead node's mail is listed by the nodes that hold replicas of its journals.
     func queuedMail(_ query: KeyMailQuery, limit: Int) async -> (ids: [String], silent: [String]) {
-        let endpoint = Endpoints.keyMail.query("user", query.user).query("senderDomain", query.senderDomain)
-            .query("batch", query.batch).query("limit", "\(limit)")
+        let endpoint = Endpoints.keyMail.query(.user, query.user).query(.senderDomain, query.senderDomain)
+            .query(.batch, query.batch).query(.limit, "\(limit)")
         let alive = await otherNodes().filter(\.status.isAlive)
         let peers = await gather(endpoint, from: alive, timeout: PeerTimeout.listing)
         let ids = await queuedMailHere(query, limit: limit) + peers.responses.flatMap(\.answer)
         return (Array(Set(ids).sorted().prefix(limit)), peers.silent)
     }
 
-    package func queuedMailHere(_ request: RoutedRequest) async -> [String] {
+    package func queuedMailHere(_ parameters: Query<KeyMailParameter>) async -> [String] {
         let query = KeyMailQuery(
-            user: request.value("user"), senderDomain: request.value("senderDomain"), batch: request.value("batch"))
-        let limit = request.value("limit").flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.listed
+            user: parameters[.user], senderDomain: parameters[.senderDomain], batch: parameters[.batch])
+        let limit = parameters[.limit].flatMap { UInt16($0) }.map(Int.init) ?? RequestLimits.listed
         return await queuedMailHere(query, limit: limit)
     }
 
@@ -77,9 +77,8 @@ extension NodeServices {
         (query.messageID, query.user, query.since, query.limit) = (
             message.messageID, user, message.id.time, RequestLimits.listed
         )
-        let parameters = [
-            ("messageId", message.messageID), ("user", user), ("since", query.since.rfc3339),
-            ("limit", "\(query.limit)"),
+        let parameters: Query<MailParameter> = [
+            .messageId: message.messageID, .user: user, .since: query.since.rfc3339, .limit: "\(query.limit)",
         ]
         var seen = Set(message.recipients.map(\.address))
         let rows = try await HistoryService(self).mail(query, parameters: parameters).mail.sorted { $0.id < $1.id }

@@ -135,7 +135,7 @@ extension AdminAPI: CampaignAPI {
     var services: NodeServices { features.services }
     var isPeer: Bool { if case .peer = scope { true } else { false } }
 
-    func isLocal(_ request: RoutedRequest) -> Bool { isPeer || request.value("scope") == "local" }
+    func isLocal(_ request: RoutedRequest) -> Bool { isPeer || request.isLocal }
 
     func reach(_ request: RoutedRequest) -> Reach { isLocal(request) ? .local : .cluster }
 

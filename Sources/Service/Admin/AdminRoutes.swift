@@ -1,3 +1,4 @@
+internal import Relay
 internal import Accounts
 internal import AdminTypes
 internal import Alerts
@@ -29,9 +30,9 @@ extension AdminAPI {
         .bind(Endpoints.nodes) { await NodesAnswer($0.status($1)) },
         .bind(Endpoints.leases) { await LeasesAnswer($0.status($1)) },
         .bind(Endpoints.journals) { await JournalsAnswer($0.status($1)) },
-        .bind(Endpoints.clusterEvents) { try await $0.events($1) },
+        .bind(Endpoints.clusterEvents) { try await $0.events($1, $2) },
         .bind(Endpoints.examination) { await $0.examination($1) },
-        .bind(Endpoints.sending) { try await $0.sending($1) },
+        .bind(Endpoints.sending) { try await $0.sending($1, $2) },
         .bind(Endpoints.salvagePlan) { await $0.salvagePlan($1) },
         .bind(Endpoints.drainCheck) { try await $0.drainCheck($1.parameter, $1) },
         .bind(Endpoints.drainNode) { try await $0.drain($1.parameter, $1, $2) },
@@ -48,9 +49,9 @@ extension AdminAPI {
 
     private static let upstreams: Routes = [
         .bind(Endpoints.upstreams) { await $0.upstreams($1) },
-        .bind(Endpoints.explainRoute) { try await $0.explain($1) },
+        .bind(Endpoints.explainRoute) { api, _, query in try await api.explain(query) },
         .bind(Endpoints.upstream) { try await $0.upstream($1.parameter, $1) },
-        .bind(Endpoints.trust) { try await $0.trust($1.parameter, $1) },
+        .bind(Endpoints.trust) { try await $0.trust($1.parameter, $2) },
         .bind(Endpoints.resetAllTrust) { try await $0.resetTrust(nil, $1) },
         .bind(Endpoints.resetTrust) { try await $0.resetTrust($1.parameter, $1) },
         .bind(Endpoints.enableUpstream) { try await $0.switchUpstream($1.parameter, isOn: true, $1) },
@@ -58,9 +59,9 @@ extension AdminAPI {
     ]
 
     private static let queue: Routes = [
-        .bind(Endpoints.queue) { try await $0.list($1) },
+        .bind(Endpoints.queue) { try await $0.list($1, $2) },
         .bind(Endpoints.queueSummary) {
-            try await $0.queue($1).summary(.init(query: $1.query), by: $1.value("by") ?? "to")
+            try await $0.queue($1).summary(.init(query: $2), by: $2[.by] ?? "to")
         },
         .bind(Endpoints.message) { try await $0.queue($1).message($1.parameter) },
         .bindRaw(Endpoints.messageContent) { api, request, _ in
@@ -82,12 +83,12 @@ extension AdminAPI {
     ]
 
     private static let history: Routes = [
-        .bind(Endpoints.findMail) { try await $0.findWithRefusals($1) },
-        .bind(Endpoints.report) { try await $0.reportWithRefusals($1) },
+        .bind(Endpoints.findMail) { try await $0.findWithRefusals($1, $2) },
+        .bind(Endpoints.report) { try await $0.reportWithRefusals($1, $2) },
         .bind(Endpoints.historyExtent) {
-            try await $0.history($1).extentHere(since: $1.time("since"), until: $1.time("until"))
+            try await $0.history($1).extentHere(since: $2.time(.since), until: $2.time(.until))
         },
-        .bind(Endpoints.audit) { try await $0.auditEntries($1) },
+        .bind(Endpoints.audit) { try await $0.auditEntries($1, $2) },
         .bind(Endpoints.erase) { try await $0.erase($1, $2) },
         .bind(Endpoints.erasureProgress) {
             try await $0.history($1).progress(ofErasure: $1.parameter, $0.features.replicator, $0.features.sweeper)
@@ -103,7 +104,7 @@ extension AdminAPI {
         .bind(Endpoints.cancelSender) { try await $0.endSenderHolds(.cancel, $1, $2) },
         .bind(Endpoints.bans) { api, _ in await api.bans() },
         .bind(Endpoints.liftBans) { try await $0.liftBans($1, $2) },
-        .bind(Endpoints.suppressions) { try await $0.listSuppressions($1) },
+        .bind(Endpoints.suppressions) { try await $0.listSuppressions($1, $2) },
         .bind(Endpoints.suppression) { try await $0.suppressions($1).find($1.parameter) },
         .bind(Endpoints.addSuppressions) { try await $0.suppressions($1).add($2) },
         .bind(Endpoints.removeSuppressions) { try await $0.suppressions($1).remove($2) },
@@ -128,7 +129,7 @@ extension AdminAPI {
     private static let templates: Routes = [
         .bind(Endpoints.templates) { try await $0.templates($1).all() },
         .bind(Endpoints.template) {
-            try await $0.templates($1).find($1.parameter, version: $1.value("version"), key: $1.value("key"))
+            try await $0.templates($1).find($1.parameter, version: $2[.version], key: $2[.key])
         },
         .bind(Endpoints.addTemplate) { try await $0.templates($1).add($2) },
         .bind(Endpoints.previewTemplate) { try await $0.templates($1).preview($2) },
@@ -143,8 +144,8 @@ extension AdminAPI {
         .bind(Endpoints.replayWebhook) { try await $0.webhooks($1).replay($1.parameter, $2) },
         .bind(Endpoints.unsubscribes) {
             try await $0.unsubscribes($1).page(
-                user: $1.value("user"), list: $1.value("list"), match: $1.value("match") ?? "",
-                after: $1.value("after"), limit: $1.limit(otherwise: 100))
+                user: $2[.user], list: $2[.list], match: $2[.match] ?? "",
+                after: $2[.after], limit: $1.limit(otherwise: 100))
         },
         .bind(Endpoints.addUnsubscribes) { try await $0.unsubscribes($1).change($2, isAdding: true) },
         .bind(Endpoints.removeUnsubscribes) { try await $0.unsubscribes($1).change($2, isAdding: false) },
@@ -161,7 +162,7 @@ extension AdminAPI {
 
     private static let backup: Routes = [
         .bind(Endpoints.beginBackup) { try await $0.backups($1).beginBackup($2) },
-        .bindRaw(Endpoints.backupPart) { api, request, _ in try await api.backups(request).page(request) },
+        .bindRaw(Endpoints.backupPart) { try await $0.backups($1).page($1.parameter, $2) },
         .bind(Endpoints.beginRestore) { try await $0.backups($1).beginRestore($2) },
         .bind(Endpoints.restorePart) { try await $0.backups($1).restore($2) },
         .bind(Endpoints.finishRestore) {
@@ -178,21 +179,26 @@ extension AdminAPI {
         .bind(Endpoints.configurationOffer) { api, _ in try await api.configurationFiles().offered },
         .bind(Endpoints.configurationStep) { try await $0.performConfigurationStep($2) },
         .bind(Endpoints.storeAudit) { try await $0.storeAudit($2, []) },
-        .bindRaw(Endpoints.auditedMessages) { api, request, _ in try await api.auditedMessages(request) },
+        .bindRaw(Endpoints.auditedMessages) { api, _, query in try await api.auditedMessages(query) },
         .bind(Endpoints.storeAuditedMessages) { try await $0.storeAudit([], [$2]) },
-        .bindRaw(Endpoints.historyPart) { api, request, _ in try await api.services.exportHistory(request) },
+        .bind(Endpoints.historyOverview) { api, _ in try await api.services.requireHistory().overview().fromHistory() },
+        .bind(Endpoints.committedOffsets) { api, _ in await api.services.journals.committedOffsets(ownedOnly: false) },
+        .bind(Endpoints.historyErasures) { api, _, query in try await api.services.exportErasures(query) },
+        .bind(Endpoints.historySegments) { api, _, query in try await api.services.exportSegments(query) },
+        .bind(Endpoints.historyTotals) { api, _, query in try await api.services.exportTotals(query) },
+        .bind(Endpoints.historyRows) { api, _, query in try await api.services.exportRows(query) },
         .bindRaw(Endpoints.compactJournals) { api, _, _ in
             await api.services.journals.compactOwnedJournals()
             return .text("")
         },
-        .bind(Endpoints.storedResponses) { try await $0.features.sending.listRequests($1) },
+        .bind(Endpoints.storedResponses) { api, _, query in try await api.features.sending.listRequests(query) },
         .bind(Endpoints.storedResponse) { try await $0.features.sending.findEntryHere($1.parameter) },
         .bindRaw(Endpoints.storeResponses) { api, _, entries in
             await api.features.sending.storeRequests(entries)
             return .text("")
         },
-        .bind(Endpoints.feedSlice) { try await $0.services.feedSlice($1) },
-        .bind(Endpoints.keyMail) { await $0.services.queuedMailHere($1) },
+        .bind(Endpoints.feedSlice) { api, _, query in try await api.services.feedSlice(query) },
+        .bind(Endpoints.keyMail) { api, _, query in await api.services.queuedMailHere(query) },
         .bindRaw(Endpoints.feedback) { try await $0.services.answerFeedback($2) },
     ]
 }

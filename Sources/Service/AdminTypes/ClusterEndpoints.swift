@@ -9,11 +9,11 @@ extension Endpoints {
     package static let nodes = QueryEndpoint<NodesAnswer>.get("nodes", .read, "baton nodes")
     package static let leases = QueryEndpoint<LeasesAnswer>.get("leases", .read, "baton leases")
     package static let journals = QueryEndpoint<JournalsAnswer>.get("journals", .read, "baton journals")
-    package static let clusterEvents = QueryEndpoint<EventsAnswer>
-        .get("events", .read, "baton events", query: ["after", "limit"])
+    package static let clusterEvents = Endpoint<Query<EventsParameter>, EventsAnswer>
+        .get("events", .read, "baton events")
     package static let examination = QueryEndpoint<ExaminationAnswer>.get("examination", .read, "baton doctor")
-    package static let sending = QueryEndpoint<SendingAnswer>
-        .get("sending", .read, "each node's source addresses and DKIM keys, for `domain check`", query: ["domain"])
+    package static let sending = Endpoint<Query<SendingParameter>, SendingAnswer>
+        .get("sending", .read, "each node's source addresses and DKIM keys, for `domain check`")
     package static let salvagePlan = QueryEndpoint<SalvageAnswer>.get("salvage", .read, "baton journal salvage")
     package static let drainCheck = QueryEndpoint<DrainCheckAnswer>
         .get("nodes/{name}/drain", .read, "baton drain --check")
@@ -41,8 +41,8 @@ extension Endpoints {
         .accepting(.reason)
     package static let finalize = Endpoint<FinalizeRequest, DoneAnswer>
         .post("cluster/finalize", .administer, audit: "cluster finalize")
-    package static let audit = QueryEndpoint<AuditAnswer>
-        .get("audit", .read, "baton audit", query: ["since", "by", "text", "before", "limit"])
+    package static let audit = Endpoint<Query<AuditParameter>, AuditAnswer>
+        .get("audit", .read, "baton audit")
 }
 
 extension SalvageRequest: EndpointRequest {
@@ -60,3 +60,9 @@ extension ConfigurationRequest: SharedRequest {
         self = body.isEmpty ? Self() : try body.decode(like: #"{"dryRun": true}"#)
     }
 }
+
+package enum EventsParameter: String, QueryParameter { case after, limit }
+
+package enum SendingParameter: String, QueryParameter { case domain }
+
+package enum AuditParameter: String, QueryParameter { case since, by, text, before, limit }

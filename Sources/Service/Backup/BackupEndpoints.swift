@@ -9,10 +9,10 @@ extension Endpoints {
         .post(
             "backup", .administer, "the start of `backup`: checks that all data is reachable, and returns `manifest`",
             audit: "backup")
-    package static let backupPart = QueryEndpoint<HTTPResponse>
+    package static let backupPart = Endpoint<Query<BackupParameter>, HTTPResponse>
         .get(
             "backup/{part}", .administer, "one page of a node's data; also takes a position in the part",
-            query: ["node"])
+            unlisted: [.after, .through, .ids, .day, .journals])
     package static let beginRestore = Endpoint<RestoreRequest, RestoreStart>
         .post("restore", .administer, "the start of `restore`", audit: "restore", dryRun: .supported)
         .checkingMembers([])
@@ -47,3 +47,5 @@ extension RestorePartRequest: EndpointRequest {
         self = try body.decode(like: #"{"backup": ID, "kind": "store", "body": BASE64}"#)
     }
 }
+
+package enum BackupParameter: String, QueryParameter { case node, after, through, ids, day, journals }

@@ -1,3 +1,5 @@
+internal import MailHistory
+internal import History
 internal import Cluster
 internal import FoundationEssentials
 package import HTTP
@@ -30,14 +32,15 @@ package struct BackupService: Service {
     }
 
     /// Returns a page of this node's data, or forwards the request to the node that the parameter `node` names.
-    package func page(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
+    package func page(_ part: String, _ query: Query<BackupParameter>) async throws -> HTTPResponse {
         let me = await services.state.facts().name
-        guard let node = request.value("node"), node != me else { return try await services.backupPage(request) }
+        guard let node = query[.node], node != me else { return try await services.backupPage(part, query) }
         guard await services.otherNodes().map(\.name).contains(node) else {
             throw ServiceError("no node is named \(node); see baton nodes", .notFound)
         }
-        let forwarded = Endpoints.backupPart[request.parameter].query(request.query.filter { $0.name != "node" })
-            .request()
+        var query = query
+        query[.node] = nil
+        let forwarded = Endpoints.backupPart[part].query(query).request()
         guard let response = await services.ask(node, forwarded, timeout: PeerTimeout.command) else {
             throw ServiceError("\(node) did not respond; see baton status", .unavailable)
         }
@@ -51,6 +54,17 @@ extension BackupManifest {
     }
 }
 
+/// Binds a backup's source to the function that reads its pages.
+private struct PageReader {
+    let part: String
+    let read: @Sendable () async throws -> HTTPResponse
+
+    init<Page>(_ source: BackupSource<Page>, _ page: @escaping @Sendable () async throws -> Page) {
+        part = source.name
+        read = { .json(try await page()) }
+    }
+}
+
 extension NodeServices {
     private static let recordsPerPage = 2000
     private static let idsPerPage = 5000
@@ -59,35 +73,55 @@ extension NodeServices {
     /// The most bytes of message content in one page. A larger message gets a page of its own.
     private static let contentPerPage: UInt64 = 1 << 20
 
-    fileprivate func backupPage(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
-        let after = request.value("after") ?? ""
-        switch request.parameter {
-        case "overview": return .json(try await backupOverview())
-        case "days":
-            // An empty write brings the history up to date, because the history thread reads all committed frames before any write.
-            try await history?.add([]).fromHistory()
-            return .json(try await historyDays())
-        case "records": return .json(try await recordPage(after: after))
-        case "store":
-            guard after.isEmpty || after.split(bytes: "_").compactMap({ Int64($0) }).count == 2 else {
-                throw ServiceError("after: expected next from an earlier response, got \(after)")
-            }
-            let page = try await backup.store()?.page(after: after).fromStore()
-            return .json(BackupStorePage(entries: Data(page?.entries ?? []), next: page?.next))
-        case "queue": return .json(try await queuePage(after: after, through: request.value("through") ?? ""))
-        case "messages": return .json(try await messagePage(request.value("ids") ?? ""))
-        case "audited-messages":
-            // `from` is inclusive, so append "0" to skip the key `after` and no other.
-            return .json(try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).fromAudit())
-        case "erasures":
-            // Use `storage.historyFiles` instead of `history`, because erasures are kept even while the history is off.
-            let entries = try await storage.historyFiles?.export { files throws(DatabaseError) in
-                try files.erasures.load()
-                return files.erasures.entries(after: after, limit: NodeServices.recordsPerPage)
-            }.fromHistory()
-            return .json(entries ?? [])
-        default: return try await exportHistory(request)
+    fileprivate func backupPage(_ part: String, _ query: Query<BackupParameter>) async throws -> HTTPResponse {
+        let after = query[.after] ?? ""
+        let historyQuery = Query<HistoryPageParameter>(items: query.items)
+        let readers = [
+            PageReader(BackupSources.overview) { try await backupOverview() },
+            PageReader(BackupSources.days) { try await currentHistoryDays() },
+            PageReader(BackupSources.records) { try await recordPage(after: after) },
+            PageReader(BackupSources.store) { try await storePage(after: after) },
+            PageReader(BackupSources.queue) { try await queuePage(after: after, through: query[.through] ?? "") },
+            PageReader(BackupSources.messages) { try await messagePage(query[.ids] ?? "") },
+            PageReader(BackupSources.auditedMessages) { try await auditedMessagesPage(after: after) },
+            PageReader(BackupSources.committed) { await journals.committedOffsets(ownedOnly: false) },
+            PageReader(BackupSources.erasures) { try await erasurePage(after: after) },
+            PageReader(BackupSources.segments) { try await exportSegments(historyQuery) },
+            PageReader(BackupSources.totals) { try await exportTotals(historyQuery) },
+            PageReader(BackupSources.rows) { try await exportRows(historyQuery) },
+        ]
+        guard let reader = readers.first(where: { $0.part == part }) else {
+            throw ServiceError("no such route: GET \(Endpoints.backupPart[part].request().path)", .notFound)
         }
+        return try await reader.read()
+    }
+
+    private func currentHistoryDays() async throws(ServiceError) -> BackupHistoryDays {
+        // An empty write brings the history up to date, because the history thread reads all committed frames before any write.
+        try await history?.add([]).fromHistory()
+        return try await historyDays()
+    }
+
+    private func storePage(after: String) async throws(ServiceError) -> BackupStorePage {
+        guard after.isEmpty || after.split(bytes: "_").compactMap({ Int64($0) }).count == 2 else {
+            throw ServiceError("after: expected next from an earlier response, got \(after)")
+        }
+        let page = try await backup.store()?.page(after: after).fromStore()
+        return BackupStorePage(entries: Data(page?.entries ?? []), next: page?.next)
+    }
+
+    private func auditedMessagesPage(after: String) async throws(ServiceError) -> [AuditedMessages] {
+        // `from` is inclusive, so append "0" to skip the key `after` and no other.
+        try await audit.lists(from: after + "0", limit: NodeServices.auditedListsPerPage).fromAudit()
+    }
+
+    private func erasurePage(after: String) async throws(ServiceError) -> [Erasures.Entry] {
+        // Use `storage.historyFiles` instead of `history`, because erasures are kept even while the history is off.
+        let entries = try await storage.historyFiles?.export { files throws(DatabaseError) in
+            try files.erasures.load()
+            return files.erasures.entries(after: after, limit: NodeServices.recordsPerPage)
+        }.fromHistory()
+        return entries ?? []
     }
 
     private func recordPage(after: String) async throws(ServiceError) -> [BackupRecord] {

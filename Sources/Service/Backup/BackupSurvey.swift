@@ -30,7 +30,7 @@ struct BackupSurvey: Sendable {
     init(_ services: NodeServices) async throws(ServiceError) {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
-        let request = Endpoints.backupPart["overview"].request()
+        let request = BackupSources.overview.endpoint.request()
         async let asked = services.askPeers(request, members, BackupSurvey.overviewTimeout)
         overviews[facts.name] = try await services.backupOverview()
         let responses = await asked

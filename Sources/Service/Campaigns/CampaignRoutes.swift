@@ -10,18 +10,18 @@ extension CampaignAPI {
 
     private static var lists: [HTTPRoute<Self>] {
         [
-            .bind(Endpoints.lists) { try await $0.campaigns($1).lists(key: $1.value("key")) },
-            .bind(Endpoints.list) { try await $0.campaigns($1).list($1.parameter, key: $1.value("key")) },
+            .bind(Endpoints.lists) { try await $0.campaigns($1).lists(key: $2[.key]) },
+            .bind(Endpoints.list) { try await $0.campaigns($1).list($1.parameter, key: $2[.key]) },
             .bind(Endpoints.contacts) {
-                try $1.checkQuery("key", "email", "after", "limit")
+                try $2.rejectUnknownNames()
                 return try await $0.campaigns($1).contacts(
-                    of: $1.parameter, key: $1.value("key"), address: $1.value("email"), after: $1.value("after") ?? "",
-                    limit: $1.value("email") == nil ? $1.limit(otherwise: 100) : 1)
+                    of: $1.parameter, key: $2[.key], address: $2[.email], after: $2[.after] ?? "",
+                    limit: $2[.email] == nil ? $1.limit(otherwise: 100) : 1)
             },
             .bind(Endpoints.previewSegment) {
-                try $1.checkQuery("key", "segment", "limit")
+                try $2.rejectUnknownNames()
                 return try await $0.campaigns($1).preview(
-                    $1.value("segment"), of: $1.parameter, key: $1.value("key"), limit: $1.limit(otherwise: 10))
+                    $2[.segment], of: $1.parameter, key: $2[.key], limit: $1.limit(otherwise: 10))
             },
             .bind(Endpoints.removeList) { try await $0.campaigns($1).removeList($1.parameter, key: $2.key) },
             .bind(Endpoints.addContacts) {
@@ -46,12 +46,12 @@ extension CampaignAPI {
         [
             .bind(Endpoints.broadcasts) {
                 try await $0.campaigns($1).broadcasts(
-                    key: $1.value("key"), before: $1.value("before"), limit: $1.limit(otherwise: 20))
+                    key: $2[.key], before: $2[.before], limit: $1.limit(otherwise: 20))
             },
             .bind(Endpoints.broadcast) { try await $0.campaigns($1).broadcast($1.parameter) },
             .bind(Endpoints.broadcastReport) { try await $0.campaigns($1).broadcastReport($1.parameter) },
             .bind(Endpoints.broadcastRecipients) {
-                try await $0.campaigns($1).recipients(ofBroadcast: $1.parameter, before: $1.value("before"))
+                try await $0.campaigns($1).recipients(ofBroadcast: $1.parameter, before: $2[.before])
             },
             .bind(Endpoints.startBroadcast) { try await $0.campaigns($1).startBroadcast($2) },
             .bind(Endpoints.testBroadcast) { try await $0.campaigns($1).testBroadcast($2.broadcast) },
@@ -64,10 +64,11 @@ extension CampaignAPI {
     }
 }
 
-extension RoutedRequest {
+extension Query {
     /// Rejects other parameters, because a misspelt one would select the whole list.
-    fileprivate func checkQuery(_ names: String...) throws(ServiceError) {
-        guard let unknown = query.first(where: { !names.contains($0.name) }) else { return }
+    fileprivate func rejectUnknownNames() throws(ServiceError) {
+        let names = Name.allCases.map(\.rawValue)
+        guard let unknown = items.first(where: { !names.contains($0.name) }) else { return }
         throw ServiceError("\(unknown.name.prefix(100)): unknown parameter; expected \(names.joined(separator: ", "))")
     }
 }

@@ -4,49 +4,43 @@ internal import Primitives
 
 extension ActionRequest.Filter {
     /// Reads a filter from query parameters, which have the same names as its JSON keys.
-    package init(query: [(name: String, value: String)]) throws(ServiceError) {
+    package init(query: Query<QueueParameter>) throws(ServiceError) {
         self.init()
-        for (name, value) in query {
+        for (name, value) in try query.validated() {
             switch name {
-            case "to": to = value
-            case "from": from = value
-            case "user": user = value
-            case "client": client = value
-            case "provider": provider = value
-            case "messageId": messageId = value
-            case "upstream": upstream = value
-            case "state": state = value
-            case "olderThan": olderThan = value
-            case "uncertain": uncertain = value != "0" && value != "false"
-            case "limit", "id", "after", "by", "scope": break
-            default: throw ServiceError("unknown parameter \(name)")
+            case .to: to = value
+            case .from: from = value
+            case .user: user = value
+            case .client: client = value
+            case .provider: provider = value
+            case .messageId: messageId = value
+            case .upstream: upstream = value
+            case .state: state = value
+            case .olderThan: olderThan = value
+            case .uncertain: uncertain = value != "0" && value != "false"
+            case .limit, .id, .after, .by: break
             }
         }
     }
 
     /// The filter as query parameters, for other nodes.
-    var query: [(name: String, value: String)] {
-        var query: [(name: String, value: String)] = []
-        let texts = [
-            ("to", to), ("from", from), ("user", user), ("client", client), ("provider", provider),
-            ("messageId", messageId),
-            ("upstream", upstream), ("state", state), ("olderThan", olderThan),
+    var query: Query<QueueParameter> {
+        [
+            .to: to, .from: from, .user: user, .client: client, .provider: provider, .messageId: messageId,
+            .upstream: upstream, .state: state, .olderThan: olderThan, .uncertain: uncertain == true ? "1" : nil,
         ]
-        for (name, value) in texts {
-            if let value { query.append((name: name, value: value)) }
-        }
-        if uncertain == true { query.append((name: "uncertain", value: "1")) }
-        return query
     }
 
     /// The request that lists a peer's matching messages.
-    func listing(ids: [String], after: ULID? = nil, limit: Int) -> QueryEndpoint<QueueListAnswer> {
-        Endpoints.queue.query(ids.map { ("id", $0) }).query(query).query("limit", "\(limit)")
-            .query("after", after?.description)
+    func listing(ids: [String], after: ULID? = nil, limit: Int) -> Endpoint<Query<QueueParameter>, QueueListAnswer> {
+        var query = query
+        query[all: .id] = ids
+        return Endpoints.queue.query(query).query(.limit, "\(limit)")
+            .query(.after, after?.description)
     }
 
     func queueFilter(ids: [String]) throws(ServiceError) -> QueueFilter {
-        for (name, value) in query { try RequestLimits.check(value, name, atMost: RequestLimits.filter) }
+        for (name, value) in query.items { try RequestLimits.check(value, name, atMost: RequestLimits.filter) }
         var result = QueueFilter()
         result.to = to?.lowercased()
         result.from = from?.lowercased()

@@ -26,7 +26,7 @@ extension QueueService {
         guard ids.count <= RequestLimits.acted else {
             throw ServiceError("ids: expected at most \(RequestLimits.acted) in one request", .tooLarge)
         }
-        if let empty = asked.filter?.query.first(where: {
+        if let empty = asked.filter?.query.items.first(where: {
             $0.value.isEmpty && ["to", "from", "messageId"].contains($0.name)
         }) {
             throw ServiceError("\(empty.name): an empty filter matches every message; give a value, or select all")
@@ -324,7 +324,7 @@ extension AuditedChange {
         // A node that did not respond may have acted.
         let silent = isBulk ? answer.silent : []
         guard !answer.dryRun, sum(done + unknown) > 0 || !silent.isEmpty else { return nil }
-        var parts = (asked.filter?.query ?? []).map { "\($0.name) \($0.value)" }.sorted()
+        var parts = (asked.filter?.query.items ?? []).map { "\($0.name) \($0.value)" }.sorted()
         let ids = answer.affectedIDs
         if !isBulk { parts.insert(AuditedChange.list(ids, of: sum(done + unknown)), at: 0) }
         var subject = parts.isEmpty ? "every message" : parts.joined(separator: ", ")

@@ -2,10 +2,10 @@ package import HTTP
 package import NodeServices
 
 extension Endpoints {
-    package static let queue = QueryEndpoint<QueueListAnswer>
-        .get("queue", .read, "baton queue list", query: ActionRequest.Filter.keys + ["limit", "after"])
-    package static let queueSummary = QueryEndpoint<QueueSummaryAnswer>
-        .get("queue/summary", .read, "baton queue summary", query: ActionRequest.Filter.keys + ["by"])
+    package static let queue = Endpoint<Query<QueueParameter>, QueueListAnswer>
+        .get("queue", .read, "baton queue list", unlisted: [.by])
+    package static let queueSummary = Endpoint<Query<QueueParameter>, QueueSummaryAnswer>
+        .get("queue/summary", .read, "baton queue summary", unlisted: [.id, .limit, .after])
     package static let message = QueryEndpoint<MessageAnswer>.get("queue/{id}", .read, "baton queue show")
     /// Requires the role `operate`, because the role `read` must not see the content of mail.
     package static let messageContent = QueryEndpoint<HTTPResponse>
@@ -17,10 +17,9 @@ extension Endpoints {
         .post("queue/actions", .operate, "the queue actions", audit: "queue", dryRun: .supported)
     package static let queueActionAlias = Endpoint<ActionRequest, ActionAnswer>
         .post("queue/exact-actions", .operate, "an alias of `queue/actions`", audit: "queue", dryRun: .supported)
-    package static let suppressions = QueryEndpoint<SuppressionsAnswer>
+    package static let suppressions = Endpoint<Query<SuppressionsParameter>, SuppressionsAnswer>
         .get(
-            "suppressions", .read, "baton suppressions list",
-            query: ["match", "cause", "olderThan", "after", "limit", "count"])
+            "suppressions", .read, "baton suppressions list")
     package static let suppression = QueryEndpoint<SuppressionAnswer>
         .get("suppressions/{address}", .read, "baton suppressions list ADDRESS")
     package static let addSuppressions = Endpoint<SuppressionsRequest, SuppressionsChange>
@@ -52,3 +51,9 @@ extension SuppressionsRequest: SharedRequest {
         self = try body.decode(like: #"{"suppressions": [{"address": "ann@example.net", "reason": "unsubscribed"}]}"#)
     }
 }
+
+package enum QueueParameter: String, QueryParameter {
+    case to, from, user, client, provider, messageId, upstream, state, olderThan, uncertain, id, limit, after, by
+}
+
+package enum SuppressionsParameter: String, QueryParameter { case match, cause, olderThan, after, limit, count }

@@ -143,7 +143,7 @@ package struct QueueService: Sendable {
             at: status.time)
         guard reach == .cluster else { return answer }
         let peers = await services.gather(
-            Endpoints.queueSummary.query(given.query).query("by", by), timeout: PeerTimeout.listing)
+            Endpoints.queueSummary.query(given.query).query(.by, by), timeout: PeerTimeout.listing)
         for (_, other) in peers.responses { answer.add(other) }
         answer.silent = peers.silent
         return answer

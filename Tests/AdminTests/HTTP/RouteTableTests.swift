@@ -30,7 +30,9 @@ struct RouteTableTests {
         init(body: JSONBody) throws(ServiceError) { self = try body.decode(like: "{}") }
     }
 
-    static let show = QueryEndpoint<[String]>.get("items/{id}", .read, "")
+    enum Parameter: String, QueryParameter { case to, from }
+
+    static let show = Endpoint<Query<Parameter>, [String]>.get("items/{id}", .read, "")
     static let echo = Endpoint<Item, Item>.post("echo", .operate, audit: "echo").accepting(.name, .tags, .parts)
 
     let calls = Calls()
@@ -78,7 +80,7 @@ struct RouteTableTests {
 
     @Test("a call is percent-encoded for HTTP, but not for peers")
     func addresses() {
-        let call = Self.show["a b"].query("to", "x&y").query("from", nil)
+        let call = Self.show["a b"].query(.to, "x&y").query(.from, nil)
         #expect(call.relativeURL == "items/a%20b?to=x%26y")
         #expect(call.request().path == "/api/v1/items/a b")
     }

@@ -50,12 +50,16 @@ struct BackupRun {
     }
 
     /// - Parameter node: Nil for the node that the client is connected to.
-    func page<Page: Decodable>(_ part: String, of node: String?, _ query: [String: String] = [:]) throws -> Page {
-        try client.decode(bytes(part, of: node, query))
+    func page<Page>(_ source: BackupSource<Page>, of node: String?, _ query: Query<BackupParameter> = [:]) throws
+        -> Page
+    {
+        try client.decode(bytes(source, of: node, query))
     }
 
-    private func bytes(_ part: String, of node: String?, _ query: [String: String]) throws -> [UInt8] {
-        let endpoint = Endpoints.backupPart[part].query(query.map { ($0, $1) }).query("node", node)
+    private func bytes<Page>(_ source: BackupSource<Page>, of node: String?, _ query: Query<BackupParameter>) throws
+        -> [UInt8]
+    {
+        let endpoint = source.endpoint.query(query).query(.node, node)
         return try repeatingAfterTimeout { try client.bytes(from: endpoint) }
     }
 
@@ -76,7 +80,7 @@ struct BackupRun {
         for node in manifest.nodes {
             var next: String? = ""
             while let after = next {
-                let records: [BackupRecord] = try page("records", of: node, ["after": after])
+                let records: [BackupRecord] = try page(BackupSources.records, of: node, [.after: after])
                 for record in records where latest[record.key]?.time ?? .min < record.time {
                     latest[record.key] = record
                 }
@@ -95,7 +99,7 @@ struct BackupRun {
     private func saveStore() throws {
         var next: String? = ""
         while let after = next {
-            let page: BackupStorePage = try page("store", of: nil, ["after": after])
+            let page: BackupStorePage = try page(BackupSources.store, of: nil, [.after: after])
             if !page.entries.isEmpty { try file.add(BackupFile.Part(kind: .store, body: Array(page.entries))) }
             next = page.next
         }
@@ -106,7 +110,7 @@ struct BackupRun {
         let all = Set(days.values.joined()).sorted()
         for (index, day) in all.enumerated() {
             let inventories = try manifest.nodes.filter { days[$0]?.contains(day) == true }.map { node in
-                CopyPlan.Inventory(node: node, segments: try page("segments", of: node, ["day": "\(day)"]))
+                CopyPlan.Inventory(node: node, segments: try page(BackupSources.segments, of: node, [.day: "\(day)"]))
             }
             // Plan as if the backup file were another node, which needs the best copy of every segment.
             let plan = CopyPlan(
@@ -123,7 +127,7 @@ struct BackupRun {
     private mutating func historyDays() throws -> [String: [Int]] {
         var days: [String: [Int]] = [:]
         for node in manifest.nodes {
-            let found: BackupHistoryDays = try page("days", of: node)
+            let found: BackupHistoryDays = try page(BackupSources.days, of: node)
             try note(gaps: found.gaps)
             days[node] = found.days
         }
@@ -135,18 +139,20 @@ struct BackupRun {
     private mutating func save(_ journals: [String], of day: Int, from node: String) throws {
         var rest = journals[...]
         while !rest.isEmpty {
-            var query = ["day": "\(day)", "journals": rest.prefix(BackupRun.segmentsPerPass).joined(separator: ",")]
-            let totals: [SegmentTotals] = try page("totals", of: node, query)
+            var query: Query<BackupParameter> = [
+                .day: "\(day)", .journals: rest.prefix(BackupRun.segmentsPerPass).joined(separator: ","),
+            ]
+            let totals: [SegmentTotals] = try page(BackupSources.totals, of: node, query)
             guard !totals.isEmpty, rest.starts(with: totals.map(\.journal)) else {
                 throw CommandFailure(
                     "\(node) lost history of \(MailHistory.date(of: day)) during the backup; try again")
             }
             rest = rest.dropFirst(totals.count)
-            query["journals"] = totals.map(\.journal).joined(separator: ",")
+            query[.journals] = totals.map(\.journal).joined(separator: ",")
             var next: Int64? = -1
             while let after = next {
-                query["after"] = "\(after)"
-                let body = try bytes("rows", of: node, query)
+                query[.after] = "\(after)"
+                let body = try bytes(BackupSources.rows, of: node, query)
                 let rows: SegmentRows = try client.decode(body)
                 if rows.count > 0 { try file.add(BackupFile.Part(kind: .rows, day: day, body: body)) }
                 manifest.contents.historyRows += rows.count
@@ -161,7 +167,7 @@ struct BackupRun {
         for node in manifest.nodes {
             var next: String? = ""
             while let after = next {
-                let entries: [Erasures.Entry] = try page("erasures", of: node, ["after": after])
+                let entries: [Erasures.Entry] = try page(BackupSources.erasures, of: node, [.after: after])
                 let new = entries.filter { saved.insert($0).inserted }
                 if !new.isEmpty { try save(.erasures, new) }
                 next = entries.last?.hash
@@ -175,7 +181,7 @@ struct BackupRun {
         for node in manifest.nodes {
             var next: String? = ""
             while let after = next {
-                let lists: [AuditedMessages] = try page("audited-messages", of: node, ["after": after])
+                let lists: [AuditedMessages] = try page(BackupSources.auditedMessages, of: node, [.after: after])
                 let new = lists.filter { saved.insert($0.key).inserted }
                 if !new.isEmpty { try save(.auditedMessages, new) }
                 next = lists.last?.key
@@ -187,7 +193,7 @@ struct BackupRun {
         var before: String?
         while true {
             let page = try client.call(
-                Endpoints.audit.query("limit", "\(BackupRun.auditEntriesPerPart)").query("before", before))
+                Endpoints.audit.query(.limit, "\(BackupRun.auditEntriesPerPart)").query(.before, before))
             try note(gaps: page.silent.filter(manifest.nodes.contains).map { "\($0) did not send its audit log" })
             guard let last = page.entries.last else { return }
             try save(.audit, page.entries)

@@ -1,3 +1,4 @@
+internal import NodeServices
 internal import Backup
 internal import EventLoop
 internal import Glibc
@@ -53,7 +54,7 @@ extension BackupRun {
 
     private func list(after: String, through: String, except saved: Set<String>) throws -> Listing {
         let pages = try manifest.nodes.map { node -> BackupQueuePage in
-            try page("queue", of: node, ["after": after, "through": through])
+            try page(BackupSources.queue, of: node, [.after: after, .through: through])
         }
         var listing = Listing(end: pages.compactMap(\.end).min() ?? through)
         listing.journalsWithoutOwner = Set(pages.flatMap(\.held)).subtracting(pages.flatMap(\.owned)).count
@@ -71,7 +72,8 @@ extension BackupRun {
             var rest = ids[...]
             while !rest.isEmpty {
                 let page: BackupMessagePage = try page(
-                    "messages", of: node, ["ids": rest.prefix(BackupRun.idsPerRequest).joined(separator: ",")])
+                    BackupSources.messages, of: node,
+                    [.ids: rest.prefix(BackupRun.idsPerRequest).joined(separator: ",")])
                 if !page.messages.isEmpty { try save(.messages, page.messages) }
                 saved.formUnion(page.messages.map(\.id))
                 unread += page.covered - page.messages.count

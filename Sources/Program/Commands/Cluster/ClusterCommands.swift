@@ -60,7 +60,7 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     let client = try AdminClient(arguments)
-    let endpoint = Endpoints.clusterEvents.query("limit", "\(limit)")
+    let endpoint = Endpoints.clusterEvents.query(.limit, "\(limit)")
     guard arguments.has("follow") else {
         try client.report(endpoint, arguments, text: show)
         return 0
@@ -74,7 +74,7 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
         }
         guard Output.staysOpen(forMilliseconds: 500) else { return 0 }
         do {
-            answer = try client.call(Endpoints.clusterEvents.query("after", answer.cursor))
+            answer = try client.call(Endpoints.clusterEvents.query(.after, answer.cursor))
         } catch let failure as CommandFailure where failure.code == 3 {
             // The node may be restarting, so keep following. A restart resets its events.
             Output.error(failure.text)

@@ -46,7 +46,7 @@ let maintenanceCommands = [
 private func subject(_ arguments: Arguments, _ client: AdminClient) throws -> String {
     let names = try arguments.plain(0...1, "the name of one node")
     if let name = names.first { return name }
-    return (try client.call(Endpoints.status.query("scope", "local"))).from
+    return (try client.call(Endpoints.status.local)).from
 }
 
 private func drain(_ arguments: Arguments) async throws -> Int32 {

@@ -83,9 +83,13 @@ struct Arguments: Sendable {
         return value
     }
 
-    /// The query parameters for the options that were given; `names` maps options to parameters.
-    func parameters(_ names: [(option: String, name: String)]) -> [(String, String)] {
-        names.compactMap { option, name in text(option).map { (name, $0) } }
+    /// Takes each parameter from the option of the same name, such as `messageId` from `--message-id`.
+    func query<Name>(_ names: Name...) -> Query<Name> {
+        var query: Query<Name> = [:]
+        for name in names {
+            query[name] = text(name.rawValue.map { $0.isUppercase ? "-" + $0.lowercased() : String($0) }.joined())
+        }
+        return query
     }
 
     /// Prints a command's result: as JSON with `--json`, otherwise through `text`.

@@ -34,7 +34,7 @@ private func checkDomain(_ arguments: Arguments) async throws -> Int32 {
         }
         settings.servers = [server]
     }
-    let sending = try AdminClient(arguments).call(Endpoints.sending.query("domain", domain))
+    let sending = try AdminClient(arguments).call(Endpoints.sending.query(.domain, domain))
     let answer = try await DNSResolver.temporary(settings) { resolver, _ in
         let worker = WorkThread("mta-sts")
         defer { worker.stop() }

@@ -44,7 +44,7 @@ private func addDomain(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     return try client.show(Endpoints.addDomain, posting: request, arguments) { domain in
         printNewKey(of: domain)
-        let sending = try client.call(Endpoints.sending.query("scope", "local").query("domain", domain.name))
+        let sending = try client.call(Endpoints.sending.local.query(.domain, domain.name))
         let terms = sending.nodes.flatMap(\.upstreams).map(\.spfTerms)
         var records = [ZoneRecord.monitoringPolicy(for: domain.name)]
         if !terms.isEmpty, !terms.contains([]) {

@@ -45,13 +45,13 @@ let unsubscribeCommands = [
 
 private func forEachPage(_ arguments: Arguments, first: Int, _ visit: (UnsubscribesAnswer) -> Int) throws {
     _ = try arguments.plain(0...0, "options such as --user shop")
-    let filters = arguments.parameters(["user", "list", "match"].map { ($0, $0) })
+    let filters: Query<UnsubscribesParameter> = arguments.query(.user, .list, .match)
     try forEachUnsubscribePage(AdminClient(arguments), filters: filters, first: first, visit)
 }
 
 /// - Parameter visit: Handles a page, and returns how many more entries to fetch.
 func forEachUnsubscribePage(
-    _ client: AdminClient, filters: [(String, String)], first: Int, _ visit: (UnsubscribesAnswer) -> Int
+    _ client: AdminClient, filters: Query<UnsubscribesParameter>, first: Int, _ visit: (UnsubscribesAnswer) -> Int
 )
     throws
 {
@@ -59,7 +59,7 @@ func forEachUnsubscribePage(
     var wanted = first
     while wanted > 0 {
         let page = try client.call(
-            Endpoints.unsubscribes.query("limit", "\(wanted)").query("after", after).query(filters))
+            Endpoints.unsubscribes.query(.limit, "\(wanted)").query(.after, after).query(filters))
         wanted = visit(page)
         guard let next = page.next else { return }
         after = next

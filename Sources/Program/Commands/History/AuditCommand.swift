@@ -17,8 +17,8 @@ private func audit(_ arguments: Arguments) async throws -> Int32 {
     let text = try arguments.plain(0...1, "at most one search text (quote it if it has spaces)").first
     _ = try arguments.integer("limit", in: 1...10_000)
     let client = try AdminClient(arguments)
-    let endpoint = Endpoints.audit.query(arguments.parameters([("since", "since"), ("by", "by"), ("limit", "limit")]))
-    return try client.show(endpoint.query("text", text), arguments, text: printEntries)
+    let endpoint = Endpoints.audit.query(arguments.query(.since, .by, .limit))
+    return try client.show(endpoint.query(.text, text), arguments, text: printEntries)
 }
 
 private func printEntries(_ answer: AuditAnswer) {

@@ -40,14 +40,10 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
-    var query = arguments.parameters(
-        ["to", "from", "subject", "user", "upstream", "state", "reply", "late", "since", "until", "limit"].map {
-            ($0, $0)
-        }
-            + [("message-id", "messageId"), ("queue-id", "queueId"), ("tag", "tag")])
-    for flag in ["complained", "uncertain"] where arguments.has(flag) {
-        query.append((flag, "1"))
-    }
+    var query: Query<MailParameter> = arguments.query(
+        .to, .from, .subject, .user, .upstream, .state, .reply, .late, .since, .until, .limit, .messageId, .queueId,
+        .tag)
+    for flag in [MailParameter.complained, .uncertain] where arguments.has(flag.rawValue) { query[flag] = "1" }
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
         if arguments.text("state") == "refused" {

@@ -31,13 +31,9 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
-    let filters = arguments.parameters(
-        [
-            ("since", "since"), ("until", "until"), ("at", "provider"), ("upstream", "upstream"), ("user", "user"),
-            ("tag", "tag"),
-        ])
-    let endpoint = Endpoints.report.query(filters).query("by", arguments.text("by") ?? "provider")
-        .query("compare", arguments.has("compare") ? "1" : nil)
+    let endpoint = Endpoints.report.query(arguments.query(.since, .until, .upstream, .user, .tag))
+        .query(.provider, arguments.text("at")).query(.by, arguments.text("by") ?? "provider")
+        .query(.compare, arguments.has("compare") ? "1" : nil)
     let bytes = try client.bytes(from: endpoint)
     let report: WithRefusals<ReportAnswer> = try client.decode(bytes)
     let answer = report.accepted

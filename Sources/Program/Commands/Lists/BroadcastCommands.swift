@@ -40,7 +40,7 @@ let broadcastCommands = [
         examples: ["baton broadcast list"]
     ) { arguments in
         _ = try (arguments.plain(0...0, "no arguments"), arguments.integer("limit", in: 1...10_000))
-        let endpoint = Endpoints.broadcasts.query(arguments.parameters([("key", "key"), ("limit", "limit")]))
+        let endpoint = Endpoints.broadcasts.query(arguments.query(.key, .limit))
         return try AdminClient(arguments).show(endpoint, arguments) { Output.line(BroadcastText.table($0)) }
     },
     CommandSpec(
@@ -77,7 +77,7 @@ private func broadcastID(_ arguments: Arguments) throws -> String {
 
 private func idOrLatest(_ arguments: Arguments) throws -> String {
     guard arguments.plain.isEmpty else { return try broadcastID(arguments) }
-    let answer = try AdminClient(arguments).call(Endpoints.broadcasts.query("limit", "1"))
+    let answer = try AdminClient(arguments).call(Endpoints.broadcasts.query(.limit, "1"))
     guard let id = answer.broadcasts.first?.id else { throw CommandFailure("there are no broadcasts") }
     return id
 }
@@ -110,7 +110,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         }
         Output.export(Array(text.utf8))
         (text, next, lacking) = (
-            "", page.next.map { Endpoints.broadcastRecipients[id].query("before", $0) }, lacking - page.recipients.count
+            "", page.next.map { Endpoints.broadcastRecipients[id].query(.before, $0) }, lacking - page.recipients.count
         )
     }
     if lacking > 0 {

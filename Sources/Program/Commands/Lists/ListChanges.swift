@@ -147,7 +147,7 @@ private func unsubscribedElsewhere(among table: ContactTable, list: String, key:
     -> Set<String>
 {
     var (elsewhere, here) = (Set<String>(), Set<String>())
-    try forEachUnsubscribePage(client, filters: [("user", key)], first: 10_000) { page in
+    try forEachUnsubscribePage(client, filters: [.user: key], first: 10_000) { page in
         for entry in page.unsubscribes where entry.origin != Consent.neverSubscribed.name {
             let id = Contact.id(of: entry.address, key: key)
             if entry.list == list || entry.list == MailingList.all { here.insert(id) } else { elsewhere.insert(id) }
@@ -201,7 +201,7 @@ func addContact(_ arguments: Arguments) async throws -> Int32 {
     let (list, client) = (try listName(words[0]), try AdminClient(arguments))
     if try change.probe(list, client).exists, contact.isRefusal {
         let found = try client.call(
-            Endpoints.contacts[listName(words[0])].query("email", words[1]).query("key", arguments.text("key")))
+            Endpoints.contacts[listName(words[0])].query(.email, words[1]).query(.key, arguments.text("key")))
         var subscribers = Subscribers()
         for stored in found.contacts where stored.unsubscribed == nil {
             subscribers.add(stored.email, stored.attributes)

@@ -60,7 +60,7 @@ func listName(_ name: String) throws(UsageError) -> String {
 private func delete(_ arguments: Arguments) async throws -> Int32 {
     let (name, client) = (try arguments.plain(1...1, "the list's name")[0], try AdminClient(arguments))
     if !arguments.has("yes") {
-        let list = try client.call(Endpoints.list[listName(name)].query("key", arguments.text("key")))
+        let list = try client.call(Endpoints.list[listName(name)].query(.key, arguments.text("key")))
         guard try isConfirmed("delete \(name) with \(counted(list.contacts, "contact"))?", arguments) else { return 1 }
     }
     return try client.perform(
@@ -81,7 +81,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     if words.count == 1 { return try previewSegment(nil, of: words[0], limit: 10, arguments) }
     guard words.isEmpty else {
         let answer = try client.call(
-            Endpoints.contacts[listName(words[0])].query("email", words[1]).query("key", arguments.text("key")))
+            Endpoints.contacts[listName(words[0])].query(.email, words[1]).query(.key, arguments.text("key")))
         guard let contact = answer.contacts.first else {
             throw CommandFailure("\(words[1]) is not on the list \(words[0])")
         }
@@ -95,7 +95,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
         try arguments.output(answer) { Output.write(table.text) }
         return 0
     }
-    return try client.show(Endpoints.lists.query(arguments.parameters([("key", "key")])), arguments) { answer in
+    return try client.show(Endpoints.lists.query(arguments.query(.key)), arguments) { answer in
         var table = TextTable([
             ("NAME", .left), ("KEY", .left), ("CONTACTS", .right), ("CREATED", .left), ("SEGMENTS", .left),
         ])
@@ -116,8 +116,8 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
 func forEachContact(of list: String, key: String?, _ client: AdminClient, _ visit: (ContactAnswer) -> Void) throws {
     var next: String? = ""
     while let after = next {
-        let endpoint = try Endpoints.contacts[listName(list)].query("after", after).query("key", key)
-            .query("limit", "2000")
+        let endpoint = try Endpoints.contacts[listName(list)].query(.after, after).query(.key, key)
+            .query(.limit, "2000")
         let page = try client.call(endpoint)
         page.contacts.forEach(visit)
         next = page.next

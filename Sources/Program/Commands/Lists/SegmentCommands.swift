@@ -27,7 +27,7 @@ let segmentCommands = [
         options: [listKeyOption] + AdminClient.options, examples: ["baton segment list news"]
     ) { arguments in
         let endpoint = try Endpoints.list[listName(arguments.plain(1...1, "the list's name")[0])].query(
-            "key", arguments.text("key"))
+            .key, arguments.text("key"))
         return try AdminClient(arguments).show(endpoint, arguments) { list in
             var table = TextTable([("NAME", .left), ("FILTER", .left)])
             for segment in list.segments { table.add([segment.name, segment.filter]) }
@@ -50,10 +50,10 @@ let segmentCommands = [
 
 /// - Parameter segment: Nil for the whole list.
 func previewSegment(_ segment: String?, of list: String, limit: Int, _ arguments: Arguments) throws -> Int32 {
-    let endpoint = try Endpoints.previewSegment[listName(list)].query("key", arguments.text("key"))
+    let endpoint = try Endpoints.previewSegment[listName(list)].query(.key, arguments.text("key"))
         .query(
-            "limit", "\(limit)"
-        ).query("segment", segment)
+            .limit, "\(limit)"
+        ).query(.segment, segment)
     return try AdminClient(arguments).show(endpoint, arguments) { preview in
         BroadcastText.warn(preview.warnings)
         let size = counted(preview.contacts, "contact")

@@ -85,7 +85,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         answer.files.append("\(item.id).broadcast.json")
         try writer.put(answer.files[1], client.bytes(from: Endpoints.broadcast[item.id]))
     } else if item.kind == "message" {
-        let queued = try client.call(Endpoints.queue.query("id", item.id))
+        let queued = try client.call(Endpoints.queue.query(.id, item.id))
         for message in queued.messages {
             try writer.write(message, from: client)
             answer.files += ["\(item.id).eml", "\(item.id).json"]

@@ -93,20 +93,21 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
         run: { try await act(verb, $0) })
 }
 
-private func query(_ arguments: Arguments) throws -> [(String, String)] {
+private func query(_ arguments: Arguments, ids: [String] = []) throws -> Query<QueueParameter> {
     _ = try arguments.duration("older-than")
-    let query = arguments.parameters([
-        ("to", "to"), ("from", "from"), ("user", "user"), ("client", "client"), ("at", "provider"),
-        ("message-id", "messageId"), ("upstream", "upstream"), ("state", "state"), ("older-than", "olderThan"),
-    ])
-    return query + (arguments.has("uncertain") ? [("uncertain", "1")] : [])
+    var query: Query<QueueParameter> = arguments.query(
+        .to, .from, .user, .client, .messageId, .upstream, .state, .olderThan)
+    query[.provider] = arguments.text("at")
+    query[.uncertain] = arguments.has("uncertain") ? "1" : nil
+    query[all: .id] = ids
+    return query
 }
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
-    var items = try query(arguments) + arguments.plain.map { ("id", $0) } + [("limit", String(limit))]
-    if let after = arguments.text("after") { items.append(("after", after)) }
-    return try AdminClient(arguments).show(Endpoints.queue.query(items), arguments) { Output.write(QueueText.list($0)) }
+    let endpoint = try Endpoints.queue.query(query(arguments, ids: arguments.plain))
+        .query([.limit: String(limit), .after: arguments.text("after")])
+    return try AdminClient(arguments).show(endpoint, arguments) { Output.write(QueueText.list($0)) }
 }
 
 private func show(_ arguments: Arguments) async throws -> Int32 {
@@ -126,8 +127,8 @@ private func summary(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 20
     let client = try AdminClient(arguments)
-    let items = [("by", arguments.text("by") ?? "to")] + (try query(arguments))
-    return try client.show(Endpoints.queueSummary.query(items), arguments) {
+    let endpoint = try Endpoints.queueSummary.query(.by, arguments.text("by") ?? "to").query(query(arguments))
+    return try client.show(endpoint, arguments) {
         Output.write(QueueText.summary($0, limit: limit))
     }
 }
@@ -161,7 +162,7 @@ private func act(_ verb: String, _ arguments: Arguments) async throws -> Int32 {
 
 private func warnOfBroadcasts(of user: String, _ client: AdminClient) {
     // Ignore a failure: SMTP users have no broadcasts.
-    let all = try? client.call(Endpoints.broadcasts.query("key", user))
+    let all = try? client.call(Endpoints.broadcasts.query(.key, user))
     let ids = all?.broadcasts.filter { $0.key == user && [.scheduled, .sending].contains($0.state) }.compactMap(\.id)
     guard let ids, !ids.isEmpty else { return }
     Output.error(
@@ -211,11 +212,11 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
 
 private func export(_ arguments: Arguments) async throws -> Int32 {
     guard let directory = arguments.plain.first else { throw UsageError("expected an output directory") }
-    let ids = arguments.plain.dropFirst()
-    let items = try query(arguments) + ids.map { ("id", $0) }
-    guard !items.isEmpty || arguments.has("all") else { throw UsageError("expected ids, filters, or --all") }
+    let selection = try query(arguments, ids: Array(arguments.plain.dropFirst()))
+    guard !selection.items.isEmpty || arguments.has("all") else { throw UsageError("expected ids, filters, or --all") }
     let client = try AdminClient(arguments)
-    var page = try client.call(Endpoints.queue.query(items + [("limit", "10000")]))
+    let endpoint = Endpoints.queue.query(selection).query(.limit, "10000")
+    var page = try client.call(endpoint)
     let (writer, total) = (try ExportWriter(directory), page.matched)
     while true {
         for message in page.messages {
@@ -229,8 +230,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
         }
         // Stop at the initial total, so that newly arriving mail cannot keep the export running.
         guard let next = page.next, writer.written + writer.skipped < total else { break }
-        let following = try client.call(
-            Endpoints.queue.query(items + [("limit", "10000"), ("after", next)]))
+        let following = try client.call(endpoint.query(.after, next))
         // Stop if the set of responding nodes changes: the messages of a node that missed a page would be missing.
         guard following.silent == page.silent else { break }
         page = following

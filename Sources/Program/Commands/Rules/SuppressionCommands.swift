@@ -57,9 +57,9 @@ let suppressionCommands = [
 
 // MARK: Reading
 
-private func query(_ arguments: Arguments) throws -> [(String, String)] {
+private func query(_ arguments: Arguments) throws -> Query<SuppressionsParameter> {
     _ = try arguments.duration("older-than")
-    return arguments.parameters([("match", "match"), ("cause", "cause"), ("older-than", "olderThan")])
+    return arguments.query(.match, .cause, .olderThan)
 }
 
 private func list(_ arguments: Arguments) async throws -> Int32 {
@@ -67,7 +67,7 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     guard let address = try arguments.plain(0...1, "one address at most").first else {
         let shown = arguments.has("count") ? 1 : limit
-        let endpoint = Endpoints.suppressions.query(try query(arguments) + [("limit", String(shown))])
+        let endpoint = Endpoints.suppressions.query(try query(arguments)).query(.limit, String(shown))
         try client.report(endpoint, arguments) { answer in
             Output.write(arguments.has("count") ? "\(answer.matched)\n" : SuppressionText.list(answer))
         }
@@ -80,12 +80,12 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
 
 /// Visits every entry that matches the query, page by page.
 private func forEachPage(
-    _ client: AdminClient, _ query: [(String, String)], _ visit: ([SuppressionAnswer]) throws -> Void
+    _ client: AdminClient, _ query: Query<SuppressionsParameter>, _ visit: ([SuppressionAnswer]) throws -> Void
 ) throws {
     var after: String? = ""
     while let start = after {
         let page = try client.call(
-            Endpoints.suppressions.query(query + [("count", "false"), ("limit", "10000"), ("after", start)]))
+            Endpoints.suppressions.query(query).query([.count: "false", .limit: "10000", .after: start]))
         try visit(page.suppressions)
         after = page.next
     }
@@ -147,11 +147,11 @@ private func remove(_ arguments: Arguments) async throws -> Int32 {
     let client = try AdminClient(arguments)
     let query = try query(arguments)
     var addresses = arguments.plain
-    guard addresses.isEmpty != query.isEmpty else {
+    guard addresses.isEmpty != query.items.isEmpty else {
         throw UsageError("expected addresses, or filters such as --match @example.net")
     }
-    if !query.isEmpty { try forEachPage(client, query) { addresses += $0.map(\.address) } }
-    if !query.isEmpty || arguments.has("dry-run") {
+    if !query.items.isEmpty { try forEachPage(client, query) { addresses += $0.map(\.address) } }
+    if !query.items.isEmpty || arguments.has("dry-run") {
         guard try confirmChange("remove", addresses.count, addresses, arguments) else { return 1 }
     }
     var batches = Batches(Endpoints.removeSuppressions, client, arguments, total: addresses.count)

@@ -44,7 +44,7 @@ func startNode(_ files: SetupFiles, replacing former: String?) throws {
 /// Prints the result of `baton doctor` for each upstream, and whatever else needs attention on this node.
 func examineNewNode(at data: String) {
     do {
-        var answer = try AdminClient.local(data).call(Endpoints.examination.query("scope", "local"))
+        var answer = try AdminClient.local(data).call(Endpoints.examination.local)
         let hasUnknownName = answer.lines.contains { $0.check == "name" && $0.result == .warn }
         answer.lines.removeAll { line in
             // A new node's peers may not be set up yet, and no feedback can have arrived.

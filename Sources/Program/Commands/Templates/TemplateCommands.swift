@@ -95,8 +95,8 @@ private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
 
 private func showTemplate(_ arguments: Arguments) async throws -> Int32 {
     let part = try part(arguments)
-    let endpoint = try Endpoints.template[templateName(arguments)].query("key", arguments.text("key"))
-        .query("version", arguments.text("version"))
+    let endpoint = try Endpoints.template[templateName(arguments)].query(.key, arguments.text("key"))
+        .query(.version, arguments.text("version"))
     return try AdminClient(arguments).show(endpoint, arguments) { answer in
         if part == nil {
             var table = TextTable([

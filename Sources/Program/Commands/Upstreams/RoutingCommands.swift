@@ -26,8 +26,7 @@ let routingCommands = [
 private func explain(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     guard arguments.text("to") != nil else { throw UsageError("--to: expected a recipient such as x@gmail.com") }
-    let names = ["to", "from", "user", "client", "size", "header"].map { ($0, $0) }
-    let endpoint = Endpoints.explainRoute.query(arguments.parameters(names))
+    let endpoint = Endpoints.explainRoute.query(arguments.query(.to, .from, .user, .client, .size, .header))
     let answer = try AdminClient(arguments).report(endpoint, arguments) {
         Output.write(RoutingText.explanation($0))
     }
@@ -39,7 +38,7 @@ private func reset(_ arguments: Arguments) async throws -> Int32 {
     let names = try arguments.plain(all ? 0...0 : 1...1, "the name of one upstream, or --all")
     let client = try AdminClient(arguments)
     let endpoint = names.first.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
-    let bytes = try client.bytes(from: endpoint.query("at", arguments.text("at")))
+    let bytes = try client.bytes(from: endpoint.appending([TrustParameter.at: arguments.text("at")]))
     let answers: [TrustAnswer] = try client.decode(bytes)
     if arguments.has("json") {
         Output.write(bytes)

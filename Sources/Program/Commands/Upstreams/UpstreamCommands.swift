@@ -45,7 +45,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     let name = try arguments.plain(1...1, "the name of one upstream")[0]
     let client = try AdminClient(arguments)
     if let provider = arguments.text("at") {
-        let trust = try client.report(Endpoints.trust[name].query("at", provider), arguments) {
+        let trust = try client.report(Endpoints.trust[name].query(.at, provider), arguments) {
             Output.line(RoutingText.trust($0).joined(separator: "\n"))
         }
         return trust.providers.contains { $0.state == "blocked" } ? 1 : 0

@@ -36,8 +36,10 @@ extension SendingBackend {
         await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)
     }
 
-    package func listRequests(_ request: RoutedRequest) async throws(ServiceError) -> [StoredResponse] {
-        guard let since = request.value("since").flatMap({ Int64($0) }) else {
+    package func listRequests(_ parameters: Query<StoredResponsesParameter>) async throws(ServiceError)
+        -> [StoredResponse]
+    {
+        guard let since = parameters[.since].flatMap({ Int64($0) }) else {
             throw ServiceError("since: expected milliseconds since 1970")
         }
         return await services.idempotencyLog.entries(since: WallTime(milliseconds: since))
@@ -50,8 +52,8 @@ extension SendingBackend {
         let newest = await services.idempotencyLog.entries(since: dayAgo).first.map {
             WallTime(milliseconds: $0.at) + .hours(-1)
         }
-        let query = [(name: "since", value: "\(max(newest ?? dayAgo, dayAgo).milliseconds)")]
-        let peers = await services.gather(Endpoints.storedResponses.query(query), timeout: PeerTimeout.listing)
+        let since = "\(max(newest ?? dayAgo, dayAgo).milliseconds)"
+        let peers = await services.gather(Endpoints.storedResponses.query(.since, since), timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer)
         if !entries.isEmpty {
             await services.idempotencyLog.add(entries, erasures: services.storage.historyFiles?.erasures)

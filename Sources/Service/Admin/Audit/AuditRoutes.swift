@@ -5,25 +5,26 @@ internal import Primitives
 
 /// The audit log. Every node stores all of it, but a query asks the others too, in case this node is behind.
 extension AdminAPI {
-    func auditEntries(_ request: RoutedRequest) async throws(ServiceError) -> AuditAnswer {
+    func auditEntries(_ request: RoutedRequest, _ parameters: Query<AuditParameter>) async throws(ServiceError)
+        -> AuditAnswer
+    {
         var query = AuditLog.Query()
         let now = await services.state.time()
-        for (name, value) in request.query {
+        for (name, value) in try parameters.validated() {
             switch name {
-            case "since": query.since = try bound(value, name, now)
-            case "before": query.before = value
-            case "by": query.by = value
-            case "text": query.text = value
-            case "limit", "scope": break
-            default: throw ServiceError("unknown parameter \(name)")
+            case .since: query.since = try bound(value, name.rawValue, now)
+            case .before: query.before = value
+            case .by: query.by = value
+            case .text: query.text = value
+            case .limit: break
             }
         }
         query.limit = try request.limit(otherwise: 100)
-        return try await auditEntries(matching: query, parameters: request.query, reach: reach(request))
+        return try await auditEntries(matching: query, parameters: parameters, reach: reach(request))
     }
 
     /// - Parameter parameters: The same query as it is sent to peers.
-    func auditEntries(matching query: AuditLog.Query, parameters: [(name: String, value: String)], reach: Reach)
+    func auditEntries(matching query: AuditLog.Query, parameters: Query<AuditParameter>, reach: Reach)
         async throws(ServiceError) -> AuditAnswer
     {
         var answer = AuditAnswer(entries: try await services.audit.find(query).fromAudit(), silent: [])

@@ -30,13 +30,15 @@ extension AdminAPI {
     }
 
     /// The cluster events of all nodes, oldest first. The parameter `after` is the cursor from an earlier response.
-    func events(_ request: RoutedRequest) async throws(ServiceError) -> EventsAnswer {
+    func events(_ request: RoutedRequest, _ parameters: Query<EventsParameter>) async throws(ServiceError)
+        -> EventsAnswer
+    {
         let me = await services.state.facts().name
-        let after = try AdminAPI.cursor(request.value("after") ?? "")
+        let after = try AdminAPI.cursor(parameters[.after] ?? "")
         let own = await features.node.events(after: after[me] ?? 0)
         var all = EventsAnswer(events: own, cursor: "", silent: [])
         if !isLocal(request) {
-            let peers = await services.gather(Endpoints.clusterEvents.query(request.query), timeout: PeerTimeout.glance)
+            let peers = await services.gather(Endpoints.clusterEvents.query(parameters), timeout: PeerTimeout.glance)
             for (_, answer) in peers.responses { all.events += answer.events }
             all.silent = peers.silent
         }

@@ -6,8 +6,8 @@ internal import Routing
 internal import SMTP
 
 extension AdminAPI {
-    func explain(_ request: RoutedRequest) async throws(ServiceError) -> ExplainAnswer {
-        let (subject, from) = try AdminAPI.subject(request.query)
+    func explain(_ parameters: Query<RouteParameter>) async throws(ServiceError) -> ExplainAnswer {
+        let (subject, from) = try AdminAPI.subject(parameters)
         return await ExplainAnswer(
             features.node.explain(subject), from: from, to: subject.recipient.description,
             rewrite: features.node.rewrite(of: subject), node: services.state.facts().name)
@@ -15,7 +15,7 @@ extension AdminAPI {
 
     /// Builds the hypothetical message from the query parameters. `from` is its sender as the response shows it.
     private static func subject(
-        _ query: [(name: String, value: String)]
+        _ parameters: Query<RouteParameter>
     ) throws(ServiceError) -> (subject: RouteSubject, from: String) {
         func address(_ text: String, _ name: String) throws(ServiceError) -> Address {
             guard let address = try? Address(path: text.utf8) else {
@@ -28,39 +28,37 @@ extension AdminAPI {
         // The default is an arbitrary non-null sender. The null sender is routed differently, and needs `from=<>`.
         var sender: Address? = Address(parsed: Array("anyone@invalid".utf8))
         var from = "anyone"
-        for (name, value) in query {
+        for (name, value) in try parameters.validated() {
             switch name {
-            case "to": recipient = try address(value, name)
-            case "from":
-                sender = value == "<>" ? nil : try address(value, name)
+            case .to: recipient = try address(value, name.rawValue)
+            case .from:
+                sender = value == "<>" ? nil : try address(value, name.rawValue)
                 from = value
-            case "user": facts.user = value
-            case "client":
+            case .user: facts.user = value
+            case .client:
                 guard IPAddress(client: value) != nil else {
                     throw ServiceError("client: expected an address such as 10.0.3.9, got \(value)")
                 }
                 facts.client = value
-            case "size":
+            case .size:
                 guard let size = ByteCount(text: value) else {
                     throw ServiceError("size: expected a size such as 5MiB, got \(value)")
                 }
                 facts.size = size.bytes
-            case "header":
+            case .header:
                 guard let (field, rest) = value.split(atFirst: ":"), !field.isEmpty else {
                     throw ServiceError("header: expected a header field such as X-Campaign: news, got \(value)")
                 }
                 let text = String(rest.unicodeScalars.drop { $0 == " " })
                 facts.headerFields.append(Array("\(field.lowercased()):\(text)".utf8))
-            case "scope": break
-            default: throw ServiceError("unknown parameter \(name)")
             }
         }
         guard let recipient else { throw ServiceError("to: missing: expected a mail address such as x@gmail.com") }
         return (RouteSubject(sender: sender, recipient: recipient, facts: facts), from)
     }
 
-    func trust(_ upstream: String, _ request: RoutedRequest) async throws(ServiceError) -> TrustAnswer {
-        let provider = request.value("at")
+    func trust(_ upstream: String, _ parameters: Query<TrustParameter>) async throws(ServiceError) -> TrustAnswer {
+        let provider = parameters[.at]
         guard let found = await features.node.trust(of: upstream, at: provider) else {
             if await features.node.trust(of: upstream, at: nil) == nil {
                 throw ServiceError("no upstream is named \(upstream)", .notFound)
@@ -72,20 +70,21 @@ extension AdminAPI {
 
     /// Returns the upstreams' trust after the reset.
     func resetTrust(_ upstream: String?, _ request: RoutedRequest) async throws(ServiceError) -> [TrustAnswer] {
-        let provider = request.value("at")
+        let parameters = Query<TrustParameter>(items: request.query)
+        let provider = parameters[.at]
         var names = [upstream].compactMap(\.self)
         if upstream == nil { names = await services.state.status().upstreams.map(\.name) }
         // Rejects an unknown name before anything is reset.
-        for name in names { _ = try await trust(name, request) }
+        for name in names { _ = try await trust(name, parameters) }
         await features.node.resetTrust(of: upstream, at: provider)
         // Gossip spreads the reset of trust, but each node has to clear its own recent results.
         if !isLocal(request) {
             let endpoint = upstream.map { Endpoints.resetTrust[$0] } ?? Endpoints.resetAllTrust
-            _ = await services.gather(endpoint.query(request.query), timeout: PeerTimeout.command)
+            _ = await services.gather(endpoint.appending(parameters), timeout: PeerTimeout.command)
         }
         await audit(.init((upstream ?? "all") + (provider.map { " at \($0)" } ?? "")), request)
         var answers: [TrustAnswer] = []
-        for name in names { answers.append(try await trust(name, request)) }
+        for name in names { answers.append(try await trust(name, parameters)) }
         return answers
     }
 }

@@ -1,3 +1,4 @@
+internal import AdminTypes
 internal import Cluster
 internal import ClusterStatus
 internal import History
@@ -11,9 +12,9 @@ internal import SMTP
 /// Erases an address from the message history and the contact lists, and reports which other features still store it.
 extension AdminAPI {
     func erase(_ request: RoutedRequest, _ body: EraseRequest) async throws(ServiceError) -> EraseAnswer {
+        let forwarded = Query<ErasureParameter>(items: isPeer ? request.query : [])
         var answer = try await history(request).erase(
-            body, at: isPeer ? request.time("at") : nil, key: isPeer ? request.value("key") : nil,
-            for: caller(request),
+            body, at: forwarded.time(.at), key: forwarded[.key], for: caller(request),
             eraseContacts: campaigns(request).erase)
         if isPeer { answer.rewritesFiles = true }
         guard !isLocal(request) else { return answer }
@@ -55,7 +56,8 @@ extension AdminAPI {
         for (name, value, state, what) in queued where address == canonicalAddress(address) {
             remains += await look(in: "the queue") { () throws(ServiceError) in
                 let filter = [(name: name, value: value), (name: "state", value: state)].filter { !$0.value.isEmpty }
-                let count = try await QueueService(services).list(.init(query: filter), ids: [], limit: 1).matched
+                let count = try await QueueService(services).list(.init(query: Query(items: filter)), ids: [], limit: 1)
+                    .matched
                 let options = filter.map { "--\($0.name) \($0.value.shellQuoted)" }.joined(separator: " ")
                 return count == 0 ? nil : "\(count) \(what): baton queue list \(options)"
             }
@@ -80,7 +82,7 @@ extension AdminAPI {
             var query = AuditLog.Query()
             query.text = address
             query.limit = RequestLimits.listed
-            let parameters = [(name: "text", value: address), (name: "limit", value: "\(query.limit)")]
+            let parameters: Query<AuditParameter> = [.text: address, .limit: "\(query.limit)"]
             let count = try await auditEntries(matching: query, parameters: parameters, reach: .cluster).entries.count
             return count == 0 ? nil : "\(count) audit entries, kept for 400 days: baton audit \(quoted)"
         }

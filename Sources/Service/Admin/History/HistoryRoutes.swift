@@ -8,99 +8,103 @@ internal import Routing
 extension AdminAPI {
     private static let maximumFilledRows: Int64 = 10_000
 
-    func findMail(_ request: RoutedRequest) async throws(ServiceError) -> FindAnswer {
-        if let list = request.value("ids"), isLocal(request) {
-            let rows = try await services.history?.find(named: (request.value("rows") ?? list).split(bytes: ","))
+    func findMail(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> FindAnswer
+    {
+        if let list = parameters[.ids], isLocal(request) {
+            let rows = try await services.history?.find(named: (parameters[.rows] ?? list).split(bytes: ","))
             return FindAnswer(mail: rows ?? [])
         }
-        return try await history(request).mail(mailQuery(request), parameters: request.query)
+        return try await history(request).mail(mailQuery(request, parameters), parameters: parameters)
     }
 
-    func mailQuery(_ request: RoutedRequest) async throws(ServiceError) -> MailQuery {
+    func mailQuery(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> MailQuery
+    {
         var query = MailQuery()
         let now = await services.state.time()
-        for (name, value) in request.query {
+        for (name, value) in try parameters.validated() {
             switch name {
-            case "to": query.to = value
-            case "from": query.from = value
-            case "subject":
+            case .to: query.to = value
+            case .from: query.from = value
+            case .subject:
                 // Limit the length, because SQLite limits the conditions in a query and only 255 bytes of a subject are stored.
                 guard value.utf8.count <= 500 else {
                     throw ServiceError("subject: longer than 500 bytes; give fewer words")
                 }
                 query.subject = value
-            case "messageId": query.messageID = value
-            case "queueId":
+            case .messageId: query.messageID = value
+            case .queueId:
                 guard !value.isEmpty else {
                     throw ServiceError("queueId: expected the id from an upstream's reply, got nothing")
                 }
                 query.queueID = value
-            case "user": query.user = value
-            case "upstream": query.upstream = value
-            case "tag": query.tag = value
-            case "reply": query.reply = value
-            case "complained": query.isComplaint = value != "0" && value != "false"
-            case "uncertain": query.isUncertain = value != "0" && value != "false"
-            case "state":
+            case .user: query.user = value
+            case .upstream: query.upstream = value
+            case .tag: query.tag = value
+            case .reply: query.reply = value
+            case .complained: query.isComplaint = value != "0" && value != "false"
+            case .uncertain: query.isUncertain = value != "0" && value != "false"
+            case .state:
                 guard let state = MailRow.State(name: value) else {
                     let names = MailRow.State.allCases.map(\.name).joined(separator: ", ")
                     throw ServiceError("state: expected one of \(names), refused, got \(value)")
                 }
                 query.state = state
-            case "late":
+            case .late:
                 guard let duration = Duration(text: value) else {
                     throw ServiceError("late: expected a duration such as 1h, got \(value)")
                 }
                 query.laterThan = duration
-            case "since": query.since = try bound(value, name, now)
-            case "until": query.until = try bound(value, name, now)
-            case "id": query.ids = try Parse.idRange(value)
-            case "limit", "scope": break
-            default: throw ServiceError("unknown parameter \(name)")
+            case .since: query.since = try bound(value, name.rawValue, now)
+            case .until: query.until = try bound(value, name.rawValue, now)
+            case .id: query.ids = try Parse.idRange(value)
+            case .limit: break
+            case .ids, .rows: throw ServiceError("unknown parameter \(name)")
             }
         }
         query.limit = try request.limit(otherwise: 100)
         return query
     }
 
-    func report(_ request: RoutedRequest) async throws(ServiceError) -> ReportAnswer {
-        var query = try await reportQuery(request)
+    func report(_ request: RoutedRequest, _ parameters: Query<ReportParameter>) async throws(ServiceError)
+        -> ReportAnswer
+    {
+        var query = try await reportQuery(parameters)
         if isPeer { return try await history(request).totals(query) }
         query.links = mayOperate(request) ? .whole : .origins
-        return try await history(request).report(query, compares: request.value("compare") != nil)
+        return try await history(request).report(query, compares: parameters[.compare] != nil)
     }
 
-    private func reportQuery(_ request: RoutedRequest) async throws(ServiceError) -> ReportQuery {
+    private func reportQuery(_ parameters: Query<ReportParameter>) async throws(ServiceError) -> ReportQuery {
         let now = await services.state.time()
         var query = ReportQuery(since: now + .days(-30), until: now)
-        for (name, value) in request.query {
+        for (name, value) in try parameters.validated() {
             switch name {
-            case "by":
+            case .by:
                 guard let by = ReportQuery.Grouping(rawValue: value) else {
                     let names = ReportQuery.Grouping.allCases.map(\.rawValue).joined(separator: ", ")
                     throw ServiceError("by: expected one of \(names), got \(value)")
                 }
                 query.by = by
-            case "since": query.since = try bound(value, name, now)
-            case "until": query.until = try bound(value, name, now)
-            case "provider": query.provider = try AdminAPI.historyProvider(value)
-            case "upstream": query.upstream = value
-            case "user": query.user = value
-            case "tag": query.tag = value
-            case "fill": query.fillsGaps = value != "0" && value != "false"
-            case "links" where isPeer: query.links = ReportQuery.Links(rawValue: value)
-            case "nodes": query.nodes = value.split(separator: ",").map(String.init)
-            case "counters":
+            case .since: query.since = try bound(value, name.rawValue, now)
+            case .until: query.until = try bound(value, name.rawValue, now)
+            case .provider: query.provider = try AdminAPI.historyProvider(value)
+            case .upstream: query.upstream = value
+            case .user: query.user = value
+            case .tag: query.tag = value
+            case .fill: query.fillsGaps = value != "0" && value != "false"
+            case .links where isPeer: query.links = ReportQuery.Links(rawValue: value)
+            case .nodes: query.nodes = value.split(separator: ",").map(String.init)
+            case .counters:
                 for pair in value.split(separator: ",") {
                     let parts = pair.split(separator: "=").map(String.init)
                     if parts.count == 2 { query.counters[parts[0]] = parts[1] }
                 }
-            case "compare", "scope": break
-            default: throw ServiceError("unknown parameter \(name)")
+            case .compare: break
+            case .links: throw ServiceError("unknown parameter \(name)")
             }
         }
-        if request.value("since") == nil, query.by == .minute { query.since = query.until + .hours(-1) }
-        if request.value("since") == nil, query.by == .month {
+        if parameters[.since] == nil, query.by == .minute { query.since = query.until + .hours(-1) }
+        if parameters[.since] == nil, query.by == .month {
             let month = (query.until + .days(-365)).rfc3339.prefix(7)
             query.since = WallTime(rfc3339: "\(month)-01T00:00:00.000Z") ?? query.since
         }
@@ -139,6 +143,6 @@ extension AdminAPI {
     }
 }
 
-extension RoutedRequest {
-    func time(_ name: String) -> WallTime? { value(name).flatMap { WallTime(rfc3339: $0) } }
+extension Query {
+    func time(_ name: Name) -> WallTime? { self[name].flatMap { WallTime(rfc3339: $0) } }
 }

@@ -8,17 +8,19 @@ internal import Submission
 
 /// Adds refused mail to searches and reports. Refusals are replicated to every node, so they are read locally.
 extension AdminAPI {
-    func findWithRefusals(_ request: RoutedRequest) async throws(ServiceError) -> WithRefusals<FindAnswer> {
-        if isLocal(request) { return try await WithRefusals(findMail(request)) }
-        var request = request
-        let isOnlyRefused = request.value("state") == "refused"
-        if isOnlyRefused { request.query.removeAll { $0.name == "state" } }
-        let query = try await mailQuery(request)
+    func findWithRefusals(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError)
+        -> WithRefusals<FindAnswer>
+    {
+        if isLocal(request) { return try await WithRefusals(findMail(request, parameters)) }
+        var parameters = parameters
+        let isOnlyRefused = parameters[.state] == "refused"
+        if isOnlyRefused { parameters[.state] = nil }
+        let query = try await mailQuery(request, parameters)
         _ = try services.requireHistory()
-        let answer = isOnlyRefused ? FindAnswer(mail: []) : try await findMail(request)
+        let answer = isOnlyRefused ? FindAnswer(mail: []) : try await findMail(request, parameters)
         var (refused, notes) = ([RefusedMail](), [String]())
-        if let other = request.query.first(where: {
-            !["to", "from", "user", "reply", "since", "until", "limit"].contains($0.name)
+        if let other = try parameters.validated().first(where: {
+            ![.to, .from, .user, .reply, .since, .until, .limit].contains($0.name)
         }) {
             if isOnlyRefused { notes.append("refused mail cannot be searched by \(other.name)") }
         } else {
@@ -74,16 +76,19 @@ extension AdminAPI {
         return "no key or user is named \(name); see baton key list and baton user list"
     }
 
-    func reportWithRefusals(_ request: RoutedRequest) async throws(ServiceError) -> WithRefusals<ReportAnswer> {
-        let answer = try await report(request)
+    func reportWithRefusals(_ request: RoutedRequest, _ parameters: Query<ReportParameter>) async throws(ServiceError)
+        -> WithRefusals<ReportAnswer>
+    {
+        let answer = try await report(request, parameters)
         // Omit refusals if the report cannot cover them: they have no provider, upstream or tag, and are counted by the hour.
-        guard !isPeer, answer.by != "minute", ["provider", "upstream", "tag"].allSatisfy({ request.value($0) == nil }),
+        guard !isPeer, answer.by != "minute",
+            [ReportParameter.provider, .upstream, .tag].allSatisfy({ parameters[$0] == nil }),
             let since = WallTime(rfc3339: answer.since), let until = WallTime(rfc3339: answer.until)
         else { return WithRefusals(answer) }
         var totals: [String: RefusedMail] = [:]
         do throws(ServiceError) {
             try await SenderLog(services).scan(.totals, since: since, until: until + .milliseconds(-1)) { total in
-                guard request.value("user") ?? total.name == total.name else { return true }
+                guard parameters[.user] ?? total.name == total.name else { return true }
                 var latest = totals[total.name].flatMap { $0.at > total.at ? $0 : nil } ?? total
                 latest.count = total.count &+ (totals[total.name]?.count ?? 0)
                 totals[total.name] = latest

@@ -5,10 +5,12 @@ internal import QueueControl
 
 /// The routes that list, show and act on queued messages.
 extension AdminAPI {
-    func list(_ request: RoutedRequest) async throws(ServiceError) -> QueueListAnswer {
-        let after = try request.value("after").map { text throws(ServiceError) in try Parse.id(text, "after") }
+    func list(_ request: RoutedRequest, _ parameters: Query<QueueParameter>) async throws(ServiceError)
+        -> QueueListAnswer
+    {
+        let after = try parameters[.after].map { text throws(ServiceError) in try Parse.id(text, "after") }
         return try await queue(request).list(
-            ActionRequest.Filter(query: request.query), ids: request.query.filter { $0.name == "id" }.map(\.value),
+            ActionRequest.Filter(query: parameters), ids: parameters[all: .id],
             after: after, limit: request.limit(otherwise: 100))
     }
 

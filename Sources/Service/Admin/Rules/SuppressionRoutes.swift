@@ -2,25 +2,26 @@ internal import NodeServices
 internal import QueueControl
 
 extension AdminAPI {
-    func listSuppressions(_ request: RoutedRequest) async throws(ServiceError) -> SuppressionsAnswer {
+    func listSuppressions(_ request: RoutedRequest, _ parameters: Query<SuppressionsParameter>)
+        async throws(ServiceError) -> SuppressionsAnswer
+    {
         let now = await services.state.time()
         var filter = SuppressionFilter(now: now)
         var (after, isCounted) = ("", true)
-        for (name, value) in request.query {
+        for (name, value) in try parameters.validated() {
             switch name {
-            case "match": filter.match(value)
-            case "cause": filter.causes.append(try SuppressionService.cause(value))
-            case "olderThan":
+            case .match: filter.match(value)
+            case .cause: filter.causes.append(try SuppressionService.cause(value))
+            case .olderThan:
                 guard let age = Duration(text: value) else {
                     throw ServiceError("olderThan: expected a duration such as 60d, got \(value)")
                 }
                 filter.ages.append(age)
-            case "after": after = value.lowercased()
-            case "count":
+            case .after: after = value.lowercased()
+            case .count:
                 guard let flag = Bool(value) else { throw ServiceError("count: expected true or false, got \(value)") }
                 isCounted = flag
-            case "limit", "scope": break
-            default: throw ServiceError("unknown parameter \(name)")
+            case .limit: break
             }
         }
         return try await suppressions(request).list(

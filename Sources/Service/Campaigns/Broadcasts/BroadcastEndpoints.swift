@@ -3,13 +3,13 @@ package import MailAPI
 package import NodeServices
 
 extension Endpoints {
-    package static let broadcasts = QueryEndpoint<BroadcastsAnswer>
-        .get("broadcasts", .read, "baton broadcast list", query: ["before", "limit"])
+    package static let broadcasts = Endpoint<Query<BroadcastsParameter>, BroadcastsAnswer>
+        .get("broadcasts", .read, "baton broadcast list", unlisted: [.key])
     package static let broadcast = QueryEndpoint<BroadcastAnswer>.get("broadcasts/{id}", .read, "baton broadcast show")
     package static let broadcastReport = QueryEndpoint<BroadcastReport>
         .get("broadcasts/{id}/report", .read, "baton broadcast report")
-    package static let broadcastRecipients = QueryEndpoint<BroadcastRecipients>
-        .get("broadcasts/{id}/recipients", .operate, "baton broadcast export", query: ["before"])
+    package static let broadcastRecipients = Endpoint<Query<RecipientsParameter>, BroadcastRecipients>
+        .get("broadcasts/{id}/recipients", .operate, "baton broadcast export")
     package static let startBroadcast = Endpoint<BroadcastRequest, BroadcastAnswer>
         .post("broadcasts", .operate, audit: "broadcast send", dryRun: .supported)
     package static let testBroadcast = Endpoint<BroadcastTestRequest, BroadcastTest>
@@ -67,3 +67,7 @@ extension BroadcastRequest: CampaignRequest {
         if isTest { to = try fields.texts("to") } else { dryRun = try fields.boolean("dryRun") }
     }
 }
+
+package enum BroadcastsParameter: String, QueryParameter { case key, before, limit }
+
+package enum RecipientsParameter: String, QueryParameter { case before }

@@ -37,11 +37,10 @@ extension CampaignService {
         var query = MailQuery()
         (query.since, query.until, query.limit) = (broadcast.start + .hours(-1), until, Self.recipientsPerPage)
         (query.user, query.tag, query.state) = (key, broadcast.tag, state)
-        var parameters = [
-            ("since", query.since.rfc3339), ("until", until.rfc3339), ("limit", "\(query.limit)"), ("user", key),
-            ("tag", broadcast.tag),
+        let parameters: Query<MailParameter> = [
+            .since: query.since.rfc3339, .until: until.rfc3339, .limit: "\(query.limit)", .user: key,
+            .tag: broadcast.tag, .state: state?.name,
         ]
-        if let state { parameters.append(("state", state.name)) }
         let found = try await HistoryService(services).mail(query, parameters: parameters)
         guard found.endedAt == nil else { throw ServiceError("the history search timed out; try again", .unavailable) }
         // A full page may end within a millisecond, so all rows of that millisecond go to the next page.

@@ -6,13 +6,15 @@ internal import Primitives
 internal import Relay
 
 extension Endpoints {
-    package static let lists = QueryEndpoint<ListsAnswer>.get("lists", .read, "baton list show")
-    package static let list = QueryEndpoint<ListAnswer>.get("lists/{name}", .read, "baton segment list")
+    package static let lists = Endpoint<Query<ListParameter>, ListsAnswer>.get(
+        "lists", .read, "baton list show", unlisted: [.key])
+    package static let list = Endpoint<Query<ListParameter>, ListAnswer>.get(
+        "lists/{name}", .read, "baton segment list", unlisted: [.key])
     /// The role `read` gives no access to the attributes of contacts.
-    package static let contacts = QueryEndpoint<ContactsAnswer>
-        .get("lists/{name}/contacts", .operate, "baton list export", query: ["email", "after", "limit"])
-    package static let previewSegment = QueryEndpoint<SegmentPreview>
-        .get("lists/{name}/preview", .operate, "baton segment preview", query: ["segment", "limit"])
+    package static let contacts = Endpoint<Query<ContactsParameter>, ContactsAnswer>
+        .get("lists/{name}/contacts", .operate, "baton list export", unlisted: [.key])
+    package static let previewSegment = Endpoint<Query<SegmentParameter>, SegmentPreview>
+        .get("lists/{name}/preview", .operate, "baton segment preview", unlisted: [.key])
     package static let removeList = Endpoint<ListRemovalRequest, DoneAnswer>
         .post("lists/{name}/remove", .operate, audit: "list delete")
     package static let addContacts = Endpoint<ContactsRequest, ContactsChange>
@@ -168,3 +170,9 @@ extension CampaignService.Row {
         try fields.end()
     }
 }
+
+package enum ListParameter: String, QueryParameter { case key }
+
+package enum ContactsParameter: String, QueryParameter { case key, email, after, limit }
+
+package enum SegmentParameter: String, QueryParameter { case key, segment, limit }

@@ -5,8 +5,8 @@ internal import Templates
 
 extension Endpoints {
     package static let templates = QueryEndpoint<TemplatesAnswer>.get("templates", .read, "baton template list")
-    package static let template = QueryEndpoint<TemplateAnswer>
-        .get("templates/{name}", .read, "baton template show", query: ["key", "version"])
+    package static let template = Endpoint<Query<TemplateParameter>, TemplateAnswer>
+        .get("templates/{name}", .read, "baton template show")
     package static let addTemplate = Endpoint<TemplateRequest, SavedTemplate>
         .post("templates", .operate, audit: "template add")
         .accepting(.name, .key, .ids, .tag, .keep, .content)
@@ -33,3 +33,5 @@ extension TemplateRequest: SharedRequest {
         if let key, let problem = UsersFile.problem(of: key) { throw ServiceError("key: \(problem)") }
     }
 }
+
+package enum TemplateParameter: String, QueryParameter { case key, version }

@@ -15,8 +15,8 @@ extension Endpoints {
     package static let replayWebhook = Endpoint<WebhookAction, DoneAnswer>
         .post("webhooks/{name}/replay", .operate, audit: "webhook replay")
         .accepting(.since, .until)
-    package static let unsubscribes = QueryEndpoint<UnsubscribesAnswer>
-        .get("unsubscribes", .read, "baton unsubscribes list", query: ["user", "list", "match", "after", "limit"])
+    package static let unsubscribes = Endpoint<Query<UnsubscribesParameter>, UnsubscribesAnswer>
+        .get("unsubscribes", .read, "baton unsubscribes list")
     package static let addUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
         .post("unsubscribes", .operate, audit: "unsubscribes add", dryRun: .supported)
     package static let removeUnsubscribes = Endpoint<UnsubscribesRequest, UnsubscribesChange>
@@ -24,7 +24,7 @@ extension Endpoints {
         .checkingMembers([.address, .user, .list] as [UnsubscribesAnswer.Entry.CodingKeys])
     package static let rotateTrackingKey = Endpoint<Attribution, DoneAnswer>
         .post("tracking/rotate", .administer, audit: "tracking rotate", needsMajority: true)
-    package static let feedSlice = QueryEndpoint<FeedSlice>.peer("GET", "events/log")
+    package static let feedSlice = Endpoint<Query<FeedParameter>, FeedSlice>.peer("GET", "events/log")
     package static let feedback = Endpoint<FeedbackMessage, HTTPResponse>.peer("POST", "feedback")
 }
 
@@ -62,3 +62,7 @@ package struct FeedbackMessage: EndpointRequest {
 
     package init(body: JSONBody) { bytes = body.bytes }
 }
+
+package enum UnsubscribesParameter: String, QueryParameter { case user, list, match, after, limit }
+
+package enum FeedParameter: String, QueryParameter { case user, after }

@@ -17,7 +17,7 @@ extension NodeServices {
         return try await withEvents { events throws(DatabaseError) in
             try await LogFeed(events.log, of: user, on: node).page(query) { position in
                 let peers = await gather(
-                    Endpoints.feedSlice.query("user", user).query("after", "\(position)"),
+                    Endpoints.feedSlice.query(.user, user).query(.after, "\(position)"),
                     from: otherNodes().filter { position.isOn($0.name) }, timeout: PeerTimeout.listing)
                 return peers.responses.first?.answer
             }
@@ -25,8 +25,8 @@ extension NodeServices {
     }
 
     /// Responds to another node's request for a part of this node's log.
-    package func feedSlice(_ request: RoutedRequest) async throws(ServiceError) -> FeedSlice {
-        guard let user = request.value("user"), let position = request.value("after").flatMap({ FeedPosition($0) })
+    package func feedSlice(_ parameters: Query<FeedParameter>) async throws(ServiceError) -> FeedSlice {
+        guard let user = parameters[.user], let position = parameters[.after].flatMap({ FeedPosition($0) })
         else {
             throw ServiceError("expected user and after")
         }

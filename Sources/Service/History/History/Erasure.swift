@@ -19,7 +19,7 @@ extension HistoryService {
         let address = try Parse.mailbox(asked.address, "address")
         let (now, ownKey) = (await services.state.time(), try await services.withErasures { $0.currentKey })
         let (time, key) = (time ?? now, key ?? ownKey)
-        let forwarded = Endpoints.erase.query("at", time.rfc3339).query("key", key)
+        let forwarded = Endpoints.erase.appending([ErasureParameter.at: time.rfc3339, .key: key])
         let members = reach == .local ? [] : await services.otherNodes()
         // Erase on the peers concurrently, since each node may take seconds to rewrite its files.
         async let responses = services.gather(forwarded, asked, from: members, timeout: PeerTimeout.command)

@@ -103,7 +103,7 @@ package final class ErasureSweeper: Sendable {
             let files = try await services.journals.journalFiles(openedBy: time)
             if !files.isSubset(of: targets.keys) {
                 let peers = await services.gather(
-                    Endpoints.historyPart["committed"].returning([String: UInt64].self), timeout: PeerTimeout.listing)
+                    Endpoints.committedOffsets, timeout: PeerTimeout.listing)
                 // A local replica may be of a retired journal, so take targets only from owned journals and from peers.
                 var offsets = await services.journals.committedOffsets(ownedOnly: true)
                 for (_, theirs) in peers.responses {

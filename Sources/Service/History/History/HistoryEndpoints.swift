@@ -1,24 +1,32 @@
+package import Relay
+package import MailHistory
 package import HTTP
 package import NodeServices
 
 extension Endpoints {
-    package static let findMail = QueryEndpoint<WithRefusals<FindAnswer>>
+    package static let findMail = Endpoint<Query<MailParameter>, WithRefusals<FindAnswer>>
         .get(
-            "mail", .read, "baton find",
-            query: [
-                "to", "from", "subject", "messageId", "queueId", "user", "upstream", "state", "reply", "complained",
-                "late", "uncertain", "since", "until", "id", "limit",
-            ])
-    package static let report = QueryEndpoint<WithRefusals<ReportAnswer>>
+            "mail", .read, "baton find", unlisted: [.ids, .rows])
+    package static let report = Endpoint<Query<ReportParameter>, WithRefusals<ReportAnswer>>
         .get(
-            "report", .read, "baton report",
-            query: ["by", "since", "until", "provider", "upstream", "user", "tag", "compare", "fill"])
-    package static let historyExtent = QueryEndpoint<HistoryAnswer>
-        .get("history", .read, "the start date and disk usage of this node's message history")
+            "report", .read, "baton report", unlisted: [.links, .nodes, .counters])
+    package static let historyExtent = Endpoint<Query<PeriodParameter>, HistoryAnswer>
+        .get(
+            "history", .read, "the start date and disk usage of this node's message history",
+            unlisted: [.since, .until])
     package static let erase = Endpoint<EraseRequest, EraseAnswer>.post("mail/erase", .administer, audit: "erase")
     package static let erasureProgress = QueryEndpoint<ErasureAnswer>
         .get("mail/erasures/{id}", .read, "baton erase --wait")
-    package static let historyPart = QueryEndpoint<HTTPResponse>.peer("GET", "history/{part}")
+    package static let historyOverview = QueryEndpoint<HistoryOverview>.peer("GET", "history/overview")
+    package static let committedOffsets = QueryEndpoint<[String: UInt64]>.peer("GET", "history/committed")
+    package static let historyErasures = HistoryPageEndpoint<[Erasures.Entry]>
+        .peer("GET", "history/erasures")
+    package static let historySegments = HistoryPageEndpoint<[String: MailHistory.Position]>
+        .peer("GET", "history/segments")
+    package static let historyTotals = HistoryPageEndpoint<[SegmentTotals]>
+        .peer("GET", "history/totals")
+    package static let historyRows = HistoryPageEndpoint<SegmentRows>
+        .peer("GET", "history/rows")
     package static let compareHistory = Endpoint<NoBody, HTTPResponse>.peer("POST", "history/compare")
     package static let compactJournals = Endpoint<NoBody, HTTPResponse>.peer("POST", "history/compact")
 }
@@ -30,3 +38,20 @@ extension EraseRequest: EndpointRequest {
         self = try body.decode(like: #"{"address": "ann@example.net"}"#)
     }
 }
+
+package enum MailParameter: String, QueryParameter {
+    case to, from, subject, messageId, queueId, user, upstream, tag, state, reply, complained, late, uncertain, since,
+        until, id, limit, ids, rows
+}
+
+package enum ReportParameter: String, QueryParameter {
+    case by, since, until, provider, upstream, user, tag, compare, fill, links, nodes, counters
+}
+
+package enum PeriodParameter: String, QueryParameter { case since, until }
+
+package enum ErasureParameter: String, QueryParameter { case at, key }
+
+package enum HistoryPageParameter: String, QueryParameter { case day, journals, after, digest }
+
+package typealias HistoryPageEndpoint<Page> = Endpoint<Query<HistoryPageParameter>, Page>

@@ -1,5 +1,4 @@
-package import HTTP
-internal import MailHistory
+package import MailHistory
 package import NodeServices
 internal import Primitives
 internal import SQLiteDatabase
@@ -9,37 +8,38 @@ extension NodeServices {
     private static let rowsPerPage = 1000
     private static let erasuresPerPage = 5000
 
-    package func exportHistory(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
-        switch request.parameter {
-        case "overview": return .json(try await requireHistory().overview().fromHistory())
-        case "committed": return .json(await journals.committedOffsets(ownedOnly: false))
-        case "erasures":
-            // Served even while the history is off. The page is empty if the peer's digest shows that it has the same entries.
-            let (after, digest) = (request.value("after") ?? "", request.value("digest"))
-            return .json(
-                try await withErasures {
-                    $0.digest == digest ? [] : $0.entries(after: after, limit: NodeServices.erasuresPerPage)
-                })
-        case "segments":
-            let day = try request.day
-            return try await export { files throws(DatabaseError) in try files.segments(of: day) }
-        case "totals":
-            let (day, journals) = (try request.day, try request.journals)
-            return try await export { files throws(DatabaseError) in try files.totals(of: journals, day: day) }
-        case "rows":
-            let (day, journals) = (try request.day, try request.journals)
-            guard let after = request.value("after").flatMap({ Int64($0) }) else {
-                throw ServiceError("after: expected the key of a row")
-            }
-            let page = try await requireHistory().export { files throws(DatabaseError) in
-                try files.rows(of: journals, day: day, after: after, limit: NodeServices.rowsPerPage)
-            }.fromHistory()
-            guard let page else {
-                throw ServiceError("the history of \(MailHistory.date(of: day)) is gone or damaged", .conflict)
-            }
-            return .json(page)
-        default: throw ServiceError("no such route: GET \(request.path)", .notFound)
+    /// Served even while the history is off. The page is empty if the peer's digest shows that it has the same entries.
+    package func exportErasures(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [Erasures.Entry] {
+        try await withErasures {
+            $0.digest == query[.digest]
+                ? [] : $0.entries(after: query[.after] ?? "", limit: NodeServices.erasuresPerPage)
         }
+    }
+
+    package func exportSegments(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [String: MailHistory
+        .Position]
+    {
+        let day = try query.day
+        return try await export { files throws(DatabaseError) in try files.segments(of: day) }
+    }
+
+    package func exportTotals(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [SegmentTotals] {
+        let (day, journals) = (try query.day, try query.journals)
+        return try await export { files throws(DatabaseError) in try files.totals(of: journals, day: day) }
+    }
+
+    package func exportRows(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> SegmentRows {
+        let (day, journals) = (try query.day, try query.journals)
+        guard let after = query[.after].flatMap({ Int64($0) }) else {
+            throw ServiceError("after: expected the key of a row")
+        }
+        let page = try await requireHistory().export { files throws(DatabaseError) in
+            try files.rows(of: journals, day: day, after: after, limit: NodeServices.rowsPerPage)
+        }.fromHistory()
+        guard let page else {
+            throw ServiceError("the history of \(MailHistory.date(of: day)) is gone or damaged", .conflict)
+        }
+        return page
     }
 
     /// Loads the erasures, then runs `work` on a thread that may block.
@@ -55,17 +55,17 @@ extension NodeServices {
         }.fromHistory()
     }
 
-    private func export<Body: Encodable & Sendable>(
+    private func export<Body: Sendable>(
         _ work: @escaping @Sendable (MailHistory) throws(DatabaseError) -> Body
-    ) async throws(ServiceError) -> HTTPResponse {
-        .json(try await requireHistory().export(work).fromHistory())
+    ) async throws(ServiceError) -> Body {
+        try await requireHistory().export(work).fromHistory()
     }
 }
 
-extension RoutedRequest {
+extension Query<HistoryPageParameter> {
     fileprivate var day: Int {
         get throws(ServiceError) {
-            guard let day = value("day").flatMap({ UInt16($0) }) else {
+            guard let day = self[.day].flatMap({ UInt16($0) }) else {
                 throw ServiceError("day: expected days since 1970")
             }
             return Int(day)
@@ -74,7 +74,7 @@ extension RoutedRequest {
 
     fileprivate var journals: [ULID] {
         get throws(ServiceError) {
-            let names = (value("journals") ?? "").split(separator: ",")
+            let names = (self[.journals] ?? "").split(separator: ",")
             let ids = names.compactMap { ULID(text: $0) }
             guard ids.count == names.count else { throw ServiceError("journals: expected ids, separated by commas") }
             return ids

@@ -29,7 +29,7 @@ struct HistoryRound: Sendable {
         self.me = me
         condition = history.condition
         var overviews = [me: try await history.overview().fromHistory()]
-        let request = Endpoints.historyPart["overview"].request()
+        let request = Endpoints.historyOverview.request()
         var responses = await services.askPeers(request, members.filter(\.isReachable), PeerTimeout.listing)
         for (node, overview) in responses.decoded(as: HistoryOverview.self) {
             overviews[node] = overview
@@ -58,7 +58,9 @@ struct HistoryRound: Sendable {
 
     private func segments(of day: Int, on node: String) async -> Result<Segments, ServiceError> {
         do throws(ServiceError) {
-            guard node == me else { return .success(try await ask(node, "segments", ["day": "\(day)"])) }
+            guard node == me else {
+                return .success(try await ask(node, Endpoints.historySegments.query(.day, "\(day)")))
+            }
             let own = await history.export { files throws(DatabaseError) in try files.segments(of: day) }
             return .success(try own.fromHistory())
         } catch {
@@ -67,7 +69,7 @@ struct HistoryRound: Sendable {
     }
 
     func totals(of transfer: HistoryCopying.Transfer) async throws(ServiceError) -> [SegmentTotals] {
-        let totals: [SegmentTotals] = try await ask(transfer.source, "totals", transfer.query)
+        let totals: [SegmentTotals] = try await ask(transfer.source, Endpoints.historyTotals.query(transfer.query))
         guard let last = totals.last, transfer.journals.contains(last.journal) else {
             throw ServiceError(
                 "\(transfer.source) no longer has the history of \(MailHistory.date(of: transfer.day))", .unavailable)
@@ -83,9 +85,9 @@ struct HistoryRound: Sendable {
     {
         guard await history.wantsRows(of: transfer.day) else { return .rowsUnwanted }
         var query = transfer.query
-        query["after"] = "\(after)"
+        query[.after] = "\(after)"
         let began = Clock.instant()
-        let page: SegmentRows = try await ask(transfer.source, "rows", query)
+        let page: SegmentRows = try await ask(transfer.source, Endpoints.historyRows.query(query))
         try await history.store(page, day: transfer.day).intoHistory()
         copied(page.count)
         let least = Double(page.count) / HistoryRound.rowsPerSecond
@@ -103,9 +105,9 @@ struct HistoryRound: Sendable {
     }
 
     private func ask<Body: Decodable>(
-        _ node: String, _ what: String, _ query: [String: String]
+        _ node: String, _ endpoint: HistoryPageEndpoint<Body>
     ) async throws(ServiceError) -> Body {
-        guard let member = peers[node], let body: Body = try await services.askHistory(member, what, query) else {
+        guard let member = peers[node], let body: Body = try await services.askHistory(member, endpoint) else {
             throw ServiceError("\(node) no longer keeps a history", .unavailable)
         }
         return body
@@ -113,15 +115,15 @@ struct HistoryRound: Sendable {
 }
 
 extension HistoryCopying.Transfer {
-    fileprivate var query: [String: String] { ["day": "\(day)", "journals": journals.joined(separator: ",")] }
+    fileprivate var query: Query<HistoryPageParameter> { [.day: "\(day)", .journals: journals.joined(separator: ",")] }
 }
 
 extension NodeServices {
-    /// Calls a history route on a peer. Returns nil if the peer lacks the route, as older releases do.
+    /// Calls a history route on a peer. Returns nil if the peer keeps no history.
     func askHistory<Body: Decodable>(
-        _ member: Membership.Member, _ what: String, _ query: [String: String]
+        _ member: Membership.Member, _ endpoint: HistoryPageEndpoint<Body>
     ) async throws(ServiceError) -> Body? {
-        let request = Endpoints.historyPart[what].query(query.map { ($0, $1) }).request()
+        let request = endpoint.request()
         guard let response = await askPeers(request, [member], PeerTimeout.command).answers.first?.response else {
             throw ServiceError("\(member.name) did not respond", .unavailable)
         }

@@ -50,11 +50,11 @@ package struct HistoryService: Sendable {
         var query = MailQuery()
         query.ids = try Parse.idRange(prefix)
         query.limit = limit
-        return try await mail(query, parameters: [("id", prefix), ("limit", "\(limit)")])
+        return try await mail(query, parameters: [.id: prefix, .limit: "\(limit)"])
     }
 
     /// - Parameter parameters: The same query as it is sent to peers.
-    package func mail(_ query: MailQuery, parameters: [(name: String, value: String)]) async throws(ServiceError)
+    package func mail(_ query: MailQuery, parameters: Query<MailParameter>) async throws(ServiceError)
         -> FindAnswer
     {
         let history = try services.requireHistory()
@@ -91,7 +91,7 @@ package struct HistoryService: Sendable {
             // Nodes of 0.3.0 read `rows` only if `ids` is present.
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
             let peers = await services.gather(
-                Endpoints.findMail.query("ids", ids.joined(separator: ",")).query("rows", some.joined(separator: ",")),
+                Endpoints.findMail.query(.ids, ids.joined(separator: ",")).query(.rows, some.joined(separator: ",")),
                 timeout: PeerTimeout.command)
             newest += peers.responses.flatMap(\.answer.accepted.mail)
         }

@@ -27,7 +27,7 @@ extension HistoryService {
         let length = query.until - query.since
         let earliest = compares ? query.since + (Duration.zero - length) : query.since
         let extents = await services.gather(
-            Endpoints.historyExtent.query("since", earliest.rfc3339).query("until", query.until.rfc3339),
+            Endpoints.historyExtent.query(.since, earliest.rfc3339).query(.until, query.until.rfc3339),
             timeout: PeerTimeout.command)
         let others = extents.responses.map(\.answer)
         let known = [try await extentHere(since: earliest, until: query.until)] + others
@@ -91,11 +91,11 @@ extension HistoryService {
     ) async throws(ServiceError) -> [String] {
         let counters = query.counters.sorted { $0.key < $1.key }.map { "\($0.key)=\($0.value)" }
         let endpoint = Endpoints.report
-            .query("by", query.by.rawValue).query("since", query.since.rfc3339).query("until", query.until.rfc3339)
-            .query("nodes", query.nodes.joined(separator: ","))
-            .query("counters", counters.isEmpty ? nil : counters.joined(separator: ","))
-            .query("provider", query.provider).query("upstream", query.upstream).query("user", query.user)
-            .query("tag", query.tag).query("links", query.links?.rawValue)
+            .query(.by, query.by.rawValue).query(.since, query.since.rfc3339).query(.until, query.until.rfc3339)
+            .query(.nodes, query.nodes.joined(separator: ","))
+            .query(.counters, counters.isEmpty ? nil : counters.joined(separator: ","))
+            .query(.provider, query.provider).query(.upstream, query.upstream).query(.user, query.user)
+            .query(.tag, query.tag).query(.links, query.links?.rawValue)
         let own = try await reportHere(query)
         let peers = await services.gather(endpoint, timeout: PeerTimeout.command)
         let all = [own] + peers.responses.map(\.answer.accepted)

@@ -74,6 +74,15 @@ extension Endpoint {
                 queryNames: query))
     }
 
+    /// - Parameter unlisted: The parameters that the manual's table omits, such as those that only nodes send.
+    package static func get<Name>(_ path: String, _ role: Role, _ summary: String, unlisted: [Name] = []) -> Self
+    where Request == Query<Name> {
+        Self(
+            description: .init(
+                method: "GET", path: path, access: .role(role), requestType: Request.self, summary: summary,
+                queryNames: Name.allCases.filter { !unlisted.contains($0) }.map(\.rawValue)))
+    }
+
     /// An endpoint that changes state, and so must name an audit action. The summary defaults to `baton` and that action.
     package static func post(
         _ path: String, _ role: Role, _ summary: String? = nil, audit: String,
@@ -115,14 +124,22 @@ extension Endpoint {
         return endpoint
     }
 
-    package func query(_ items: [(name: String, value: String)]) -> Self {
-        var endpoint = self
-        endpoint.queryItems += items
-        return endpoint
-    }
+    package func query<Name>(_ query: Query<Name>) -> Self where Request == Query<Name> { appending(query) }
 
     /// Adds a query parameter, unless its value is nil.
-    package func query(_ name: String, _ value: String?) -> Self { query(value.map { [(name, $0)] } ?? []) }
+    package func query<Name>(_ name: Name, _ value: String?) -> Self where Request == Query<Name> {
+        query([name: value])
+    }
+
+    /// Asks for the responding node's data only.
+    package var local: Self { appending([CommonParameter.scope: "local"]) }
+
+    /// Adds parameters that the request type does not describe, because it is the body of a POST.
+    package func appending<Name>(_ query: Query<Name>) -> Self {
+        var endpoint = self
+        endpoint.queryItems += query.items
+        return endpoint
+    }
 
     /// Names the type of a response that depends on the request's parameters.
     package func returning<Body>(_: Body.Type) -> Endpoint<Request, Body> where Response == HTTPResponse {

@@ -8,10 +8,15 @@ package protocol EndpointRequest: Sendable {
     static var checksOwnFields: Bool { get }
 
     init(body: JSONBody) throws(ServiceError)
+    init(body: JSONBody, query: [(name: String, value: String)]) throws(ServiceError)
 }
 
 extension EndpointRequest {
     package static var checksOwnFields: Bool { false }
+
+    package init(body: JSONBody, query: [(name: String, value: String)]) throws(ServiceError) {
+        try self.init(body: body)
+    }
 }
 
 /// A body that is read field by field, and rejects the fields that it does not read.

@@ -5,8 +5,8 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
     typealias Handler = @Sendable (Context, RoutedRequest) async throws -> HTTPResponse
 
     package let endpoint: EndpointDescription
-    /// Decodes a body, and returns the handler for it.
-    let prepare: @Sendable (JSONBody) throws -> Handler
+    /// Decodes a body or query, and returns the handler for it.
+    let prepare: @Sendable (JSONBody, [(name: String, value: String)]) throws -> Handler
 
     package static func bind<Request, Response: Encodable & Sendable>(
         _ endpoint: Endpoint<Request, Response>,
@@ -36,8 +36,8 @@ package struct HTTPRoute<Context: Sendable>: Sendable {
         _ handler: @escaping @Sendable (Context, RoutedRequest, Request) async throws -> HTTPResponse
     ) {
         self.endpoint = endpoint
-        prepare = { json in
-            let body = try Request(body: json)
+        prepare = { json, query in
+            let body = try Request(body: json, query: query)
             return { try await handler($0, $1, body) }
         }
     }

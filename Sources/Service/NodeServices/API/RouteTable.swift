@@ -52,7 +52,7 @@ package struct RouteTable<Context: Sendable>: Sendable {
                 try RequestLimits.check(attribution.reason, "reason", atMost: RequestLimits.reason)
                 let warnings = try route.endpoint.checkFields(of: body, from: principal)
                 try route.endpoint.checkDryRun(of: request, body)
-                return (attribution, warnings, try route.prepare(body))
+                return (attribution, warnings, try route.prepare(body, request.query))
             }
             let routed = RoutedRequest(
                 path: request.routePath, parameter: parameter, query: request.query, client: request.client,

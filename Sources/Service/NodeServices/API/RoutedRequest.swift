@@ -5,7 +5,7 @@ package struct RoutedRequest: Sendable {
     package let path: String
     /// The path segment that matched the endpoint's `{placeholder}`.
     package let parameter: String
-    package var query: [(name: String, value: String)]
+    package let query: [(name: String, value: String)]
     package let client: String
     package let principal: Principal
     /// The authenticated user, or on the Unix socket the name that the body claims.
@@ -15,8 +15,11 @@ package struct RoutedRequest: Sendable {
 
     package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
 
+    /// Whether the request asks for this node's data only.
+    package var isLocal: Bool { Query<CommonParameter>(items: query)[.scope] == "local" }
+
     package func limit(otherwise: Int) throws(ServiceError) -> Int {
-        let text = value("limit") ?? "\(otherwise)"
+        let text = Query<CommonParameter>(items: query)[.limit] ?? "\(otherwise)"
         guard let limit = Int(text) else { throw ServiceError("limit: expected a number, got \(text)") }
         return min(max(1, limit), RequestLimits.listed)
     }

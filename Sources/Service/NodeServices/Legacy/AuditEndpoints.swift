@@ -3,9 +3,12 @@ package import MailHistory
 
 extension Endpoints {
     package static let storeAudit = Endpoint<[AuditEntry], DoneAnswer>.peer("POST", "audit")
-    package static let auditedMessages = QueryEndpoint<HTTPResponse>.peer("GET", "audit/messages")
+    package static let auditedMessages = Endpoint<Query<AuditedMessagesParameter>, HTTPResponse>.peer(
+        "GET", "audit/messages")
     package static let storeAuditedMessages = Endpoint<AuditedMessages, DoneAnswer>.peer("POST", "audit/messages")
 }
 
 extension AuditedMessages: PeerRequest {}
 extension AuditEntry: PeerRequest {}
+
+package enum AuditedMessagesParameter: String, QueryParameter { case key, after }

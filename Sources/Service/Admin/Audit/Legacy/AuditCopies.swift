@@ -23,7 +23,7 @@ extension AdminAPI {
         // Go back an extra day, because a missed entry may be older than this node's newest entry.
         let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
         let peers = await services.gather(
-            Endpoints.audit.query("limit", "\(AdminAPI.page)").query("scope", "local").query("since", since?.rfc3339),
+            Endpoints.audit.query(.limit, "\(AdminAPI.page)").local.query(.since, since?.rfc3339),
             timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer.entries).compactMap(\.validated)
         if !entries.isEmpty { await services.audit.add(entries) }
@@ -31,9 +31,9 @@ extension AdminAPI {
     }
 
     /// Returns the list of audited messages stored under the parameter `key`, or else the keys of all lists after `after`.
-    func auditedMessages(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
-        guard let key = request.value("key") else {
-            return .json(try await services.audit.listKeys(after: request.value("after") ?? "").fromAudit())
+    func auditedMessages(_ parameters: Query<AuditedMessagesParameter>) async throws(ServiceError) -> HTTPResponse {
+        guard let key = parameters[.key] else {
+            return .json(try await services.audit.listKeys(after: parameters[.after] ?? "").fromAudit())
         }
         return .json(try await services.audit.lists(from: key, limit: 1).fromAudit())
     }
@@ -44,10 +44,10 @@ extension AdminAPI {
         guard case .success(let own) = await services.audit.listKeys(after: first) else { return }
         var known = Set(own)
         let peers = await services.gather(
-            Endpoints.auditedMessages.query("after", first).returning([String].self), timeout: PeerTimeout.listing)
+            Endpoints.auditedMessages.query(.after, first).returning([String].self), timeout: PeerTimeout.listing)
         for (node, keys) in peers.responses {
             for key in keys where !known.contains(key) {
-                let endpoint = Endpoints.auditedMessages.query("key", key).returning([AuditedMessages].self)
+                let endpoint = Endpoints.auditedMessages.query(.key, key).returning([AuditedMessages].self)
                 guard let lists = await services.call(endpoint, on: node, timeout: PeerTimeout.listing),
                     await services.audit.add([], lists) == nil
                 else { break }

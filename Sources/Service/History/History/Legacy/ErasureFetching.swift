@@ -7,12 +7,12 @@ extension NodeServices {
     /// Before cluster version 3, a peer may keep its erasures only in `erasures.db`.
     func fetchErasures(from members: [Membership.Member]) async throws(ServiceError) {
         for member in members where member.isReachable {
-            var query = ["digest": try await withErasures { $0.digest }, "after": ""]
-            while let entries: [Erasures.Entry] = try await askHistory(member, "erasures", query),
-                let last = entries.last?.hash, last > query["after"] ?? ""
+            var query: Query<HistoryPageParameter> = [.digest: try await withErasures { $0.digest }, .after: ""]
+            while let entries: [Erasures.Entry] = try await askHistory(member, Endpoints.historyErasures.query(query)),
+                let last = entries.last?.hash, last > query[.after] ?? ""
             {
                 try await storage.historyFiles?.add(entries).intoHistory()
-                query["after"] = last
+                query[.after] = last
             }
         }
     }

@@ -3,7 +3,8 @@
 
 import json
 
-from support import Stage, Upstream, check, command, equal, main, settle, submit, until
+from releases import released_program, start_released
+from support import Stage, Upstream, check, command, connect, equal, main, settle, submit, until
 from tiers import declare
 
 ANN, BOB, GONE, BUSY = "ann@example.net", "bob@example.org", "gone@example.net", "busy@example.org"
@@ -80,6 +81,59 @@ def find():
         equal(([row["recipient"] for row in found["mail"]], found["silent"]), (everyone, ["c"]), "without node c")
 
 
+def find_text():
+    """find TEXT takes any id or part of an address, prefers exact matches, and includes refused mail"""
+    with Stage() as stage:
+        nodes = a, b, c = start(stage)
+        joann, barred = f"jo{ANN}", "barred@shop.example"
+        send(a, "invoice", "billing@example.com", ANN)
+        send(b, "welcome", "news@shop.example", joann)
+        await_history(nodes, {(ANN, "delivered"), (joann, "delivered")})
+        run(a, "queue", "suspend", "--from", barred, "--reason", "test", "--yes")
+        with connect(a) as client:
+            client.ehlo()
+            equal(client.mail(barred)[0], 550, "the reply to a suspended sender")
+        until(lambda: query(c, "find", "--state", "refused").get("refused"), "the refusal is stored")
+
+        def found(*words):
+            result = query(c, "find", *words)
+            equal((result["silent"], result.get("notes")), ([], None), f"what {words} missed")
+            return [row["recipient"] for row in result["mail"]] + [row["sender"] for row in result.get("refused", [])]
+
+        own = query(a, "find", "--to", ANN)["mail"][0]["id"]
+        for words, expected in [
+            ([own], [ANN]), ([own[:25].lower()], [ANN]), (["--queue-id", own], [ANN]), ([own[:2]], []),
+            (["<invoice@example.com>"], [ANN]), ([f" Ann <{ANN.upper()}> "], [ANN]), (["welcome"], [joann]),
+            (["ann"], [joann, ANN]), (["nn@exam"], [joann, ANN]), (["--to", "ann@"], [ANN]), (["%@%"], []),
+            (["--from", "news@"], [joann]), (["ann", "--from", "@shop.example"], [joann]), (["a_n"], []),
+            (["shop"], [joann, barred]), (["red@sh"], [barred]), (["shop", "--state", "refused"], [barred]),
+            (["127.0.0.1"], [barred]), (["ann", "--limit", "1"], [joann]), (["ann", "--state", "bounced"], []),
+        ]:
+            equal(found(*words), expected, f"find {words}")
+        for text in " ", "x" * 501:
+            run(c, "find", text, status=2)
+        for address in ANN, barred:
+            run(c, "erase", address, "--yes")
+        equal([found(text) for text in (own, "ann", "barred")], [[], [joann], []], "the results after erasures")
+
+
+@declare("all", needs="released")
+def find_text_with_older_nodes():
+    """find TEXT searches nodes of the previous release too, and names them where it cannot"""
+    with Stage() as stage:
+        nodes = a, b, c = stage.cluster([Upstream(stage).port]).nodes
+        start_released(nodes, released_program(stage))
+        send(b, "invoice", "billing@example.com", ANN)
+        await_history(nodes, {(ANN, "delivered")})
+        a.stop()
+        a.start()
+        until(lambda: not query(a, "find")["silent"], "the upgraded node reaches the others")
+        for text, is_limited in (ANN, False), ("ann", False), ("invoice@example.com", False), ("nn@ex", True):
+            found = query(a, "find", text)
+            equal((len(found["mail"]), found["silent"]), (1, []), text)
+            equal(f"{b.name} and {c.name}" in str(found.get("notes")), is_limited, f"the note for {text}")
+
+
 def audit():
     """audit filters the changes made on any node, and keeps those of a node that is down"""
     with Stage() as stage:
@@ -141,4 +195,4 @@ def erase():
 
 
 if __name__ == "__main__":
-    main(find, audit, erase)
+    main(find, find_text, find_text_with_older_nodes, audit, erase)

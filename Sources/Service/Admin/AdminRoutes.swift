@@ -83,7 +83,7 @@ extension AdminAPI {
     ]
 
     private static let history: Routes = [
-        .bind(Endpoints.findMail) { try await $0.findWithRefusals($1, $2) },
+        .bind(Endpoints.findMail) { try await $0.findMail($1, $2) },
         .bind(Endpoints.report) { try await $0.reportWithRefusals($1, $2) },
         .bind(Endpoints.historyExtent) {
             try await $0.history($1).extentHere(since: $2.time(.since), until: $2.time(.until))

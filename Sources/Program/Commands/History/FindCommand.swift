@@ -6,13 +6,13 @@ internal import Primitives
 
 let findCommands = [
     CommandSpec(
-        ["find"], "searches the message history by recipient, sender or result",
+        ["find"], "finds accepted and refused mail by any id or address", arguments: "[TEXT]",
         options: [
-            OptionSpec("to", "ADDRESS", "by recipient; @example.net selects a domain"),
+            OptionSpec("to", "ADDRESS", "by recipient; @example.net selects a domain, and ann@ a name"),
             OptionSpec("from", "ADDRESS", "by sender, matched like --to; '<>' selects bounces"),
             OptionSpec("subject", "WORDS", "by words of the subject, if history.subjects is true"),
             OptionSpec("message-id", "ID", "by the Message-ID header"),
-            OptionSpec("queue-id", "ID", "by the queue id in the upstream's 250 reply"),
+            OptionSpec("queue-id", "ID", "by the id in the 250 reply of Baton or the upstream"),
             OptionSpec("user", "NAME", "submitted by this user"),
             OptionSpec("tag", "TAG", "with this tag"),
             OptionSpec("upstream", "NAME", "last attempted through this upstream"),
@@ -29,20 +29,22 @@ let findCommands = [
             OptionSpec("csv", nil, "prints CSV, with the JSON keys as columns"),
         ] + AdminClient.options,
         examples: [
-            "baton find --to ann@example.net --since 2d", "baton find --state bounced --to @gmail.com",
+            "baton find ann@", "baton find --to ann@example.net --since 2d",
+            "baton find --state bounced --to @gmail.com",
             "baton find --queue-id 4XyZ1k2Lm3z9", "baton find --late 1h --since 1d --csv",
         ], run: find),
     eraseCommand,
 ]
 
 private func find(_ arguments: Arguments) async throws -> Int32 {
-    _ = try arguments.plain(0...0, "options such as --to ann@example.net")
+    let text = try arguments.plain(0...1, "one id or address (quote a text that has spaces)").first
     let limit = try arguments.integer("limit", in: 1...10_000) ?? 100
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
     var query: Query<MailParameter> = arguments.query(
         .to, .from, .subject, .user, .upstream, .state, .reply, .late, .since, .until, .limit, .messageId, .queueId,
         .tag)
+    query[.text] = text
     for flag in [MailParameter.complained, .uncertain] where arguments.has(flag.rawValue) { query[flag] = "1" }
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)

@@ -8,15 +8,6 @@ internal import Routing
 extension AdminAPI {
     private static let maximumFilledRows: Int64 = 10_000
 
-    func findMail(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> FindAnswer
-    {
-        if let list = parameters[.ids], isLocal(request) {
-            let rows = try await services.history?.find(named: (parameters[.rows] ?? list).split(bytes: ","))
-            return FindAnswer(mail: rows ?? [])
-        }
-        return try await history(request).mail(mailQuery(request, parameters), parameters: parameters)
-    }
-
     func mailQuery(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError) -> MailQuery
     {
         var query = MailQuery()
@@ -57,7 +48,8 @@ extension AdminAPI {
             case .since: query.since = try bound(value, name.rawValue, now)
             case .until: query.until = try bound(value, name.rawValue, now)
             case .id: query.ids = try Parse.idRange(value)
-            case .limit: break
+            case .addressPart: query.addressPart = value
+            case .limit, .text: break
             case .ids, .rows: throw ServiceError("unknown parameter \(name)")
             }
         }

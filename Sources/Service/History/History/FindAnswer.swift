@@ -87,6 +87,8 @@ package struct FindAnswer: Codable, Hashable, Sendable {
         }
     }
 
+    private enum CodingKeys: CodingKey { case mail, since, endedAt, silent, damaged }
+
     package var mail: [Mail]
     /// The first day in any node's history.
     package var since: String?
@@ -95,6 +97,8 @@ package struct FindAnswer: Codable, Hashable, Sendable {
     package var silent: [String]
     /// Dates that may be incomplete, because a node's file is damaged and not replaced yet.
     package var damaged: [String]?
+    /// The nodes whose release cannot run this search.
+    package var outdatedNodes: [String] = []
 
     package init(mail: [Mail], since: String? = nil, endedAt: String? = nil) {
         (self.mail, self.since, self.endedAt, silent) = (mail, since, endedAt, [])

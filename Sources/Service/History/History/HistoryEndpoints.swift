@@ -6,7 +6,7 @@ package import NodeServices
 extension Endpoints {
     package static let findMail = Endpoint<Query<MailParameter>, WithRefusals<FindAnswer>>
         .get(
-            "mail", .read, "baton find", unlisted: [.ids, .rows])
+            "mail", .read, "baton find", unlisted: [.ids, .rows, .addressPart])
     package static let report = Endpoint<Query<ReportParameter>, WithRefusals<ReportAnswer>>
         .get(
             "report", .read, "baton report", unlisted: [.links, .nodes, .counters])
@@ -40,8 +40,9 @@ extension EraseRequest: EndpointRequest {
 }
 
 package enum MailParameter: String, QueryParameter {
-    case to, from, subject, messageId, queueId, user, upstream, tag, state, reply, complained, late, uncertain, since,
-        until, id, limit, ids, rows
+    case text, to, from, subject, messageId, queueId, user, upstream, tag, state, reply, complained, late, uncertain,
+        since,
+        until, id, limit, ids, rows, addressPart
 }
 
 package enum ReportParameter: String, QueryParameter {

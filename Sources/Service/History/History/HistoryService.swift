@@ -1,3 +1,5 @@
+internal import Node
+internal import HTTP
 package import MailHistory
 package import NodeServices
 package import Primitives
@@ -42,6 +44,8 @@ extension HistoryFollower {
 package struct HistoryService: Sendable {
     let services: NodeServices
     let reach: Reach
+    /// The nodes that searches skip and report as silent, so that a series of searches waits for each only once.
+    package var unresponsiveNodes: [String] = []
 
     package init(_ services: NodeServices, reach: Reach = .cluster) { (self.services, self.reach) = (services, reach) }
 
@@ -58,28 +62,34 @@ package struct HistoryService: Sendable {
         -> FindAnswer
     {
         let history = try services.requireHistory()
+        let members =
+            reach == .cluster ? await services.otherNodes().filter { !unresponsiveNodes.contains($0.name) } : []
+        async let responses = services.askPeers(
+            Endpoints.findMail.query(parameters).request(), members, PeerTimeout.command)
         let own = try await history.find(query).fromHistory()
         let extent = try await history.extent().fromHistory()
         var answer = FindAnswer(
             mail: own.rows.map { FindAnswer.Mail($0) }, since: extent.begin?.rfc3339, endedAt: own.endedAt?.rfc3339)
         answer.damaged = FindAnswer.union([extent.damaged])
         guard reach == .cluster else { return answer }
-        let peers = await services.gather(Endpoints.findMail.query(parameters), timeout: PeerTimeout.command)
-        for other in peers.responses.map(\.answer.accepted) {
-            answer.mail += other.mail
-            answer.damaged = FindAnswer.union([answer.damaged, other.damaged])
-            answer.since = [answer.since, other.since].compactMap { $0 }.min()
-            answer.endedAt = [answer.endedAt, other.endedAt].compactMap { $0 }.max()
+        var peers = await responses
+        if query.addressPart != nil {
+            // Nodes of 0.3.0 reject this parameter.
+            answer.outdatedNodes = peers.answers.filter { $0.response.status == 400 }.map(\.node)
+            peers.answers.removeAll { $0.response.status == 400 }
         }
-        answer.silent = peers.silent
+        for (_, other) in peers.decoded(as: FindAnswer.self) { answer.add(other) }
         answer.mail = FindAnswer.merged(answer.mail, limit: query.limit)
-        try await update(&answer, query, history)
+        answer.silent = (peers.silent + unresponsiveNodes).sorted()
+        try await update(&answer, query, history, from: members.filter { !peers.silent.contains($0.name) })
         return answer
     }
 
     /// Fetches the newest state of unfinished rows. A node that was down when a message finished still reports it as unfinished,
     /// and the other nodes' newer rows may be missing from `answer` because they no longer match the query.
-    private func update(_ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower)
+    private func update(
+        _ answer: inout FindAnswer, _ query: MailQuery, _ history: HistoryFollower, from members: [Membership.Member]
+    )
         async throws(ServiceError)
     {
         let open: Set<String> = ["waiting", "deferred", "held"]
@@ -92,7 +102,7 @@ package struct HistoryService: Sendable {
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
             let peers = await services.gather(
                 Endpoints.findMail.query(.ids, ids.joined(separator: ",")).query(.rows, some.joined(separator: ",")),
-                timeout: PeerTimeout.command)
+                from: members, timeout: PeerTimeout.command)
             newest += peers.responses.flatMap(\.answer.accepted.mail)
         }
         let known = Set(answer.mail.map { "\($0.id) \($0.index)" })
@@ -129,6 +139,16 @@ package struct HistoryService: Sendable {
 }
 
 extension FindAnswer {
+    /// Adds the result of another node or search. The rows then need `merged`.
+    package mutating func add(_ other: FindAnswer) {
+        mail += other.mail
+        damaged = FindAnswer.union([damaged, other.damaged])
+        since = [since, other.since].compactMap(\.self).min()
+        endedAt = [endedAt, other.endedAt].compactMap(\.self).max()
+        silent = Set(silent + other.silent).sorted()
+        outdatedNodes += other.outdatedNodes
+    }
+
     /// Merges lists of dates into one sorted list; nil if it is empty.
     static func union(_ dates: [[String]?]) -> [String]? {
         let all = Set(dates.compactMap(\.self).joined())
@@ -136,7 +156,7 @@ extension FindAnswer {
     }
 
     /// Merges the nodes' rows. For each recipient the latest state wins.
-    static func merged(_ mail: [Mail], limit: Int) -> [Mail] {
+    package static func merged(_ mail: [Mail], limit: Int) -> [Mail] {
         struct Key: Hashable { var id: String, index: UInt32 }
         var latest: [Key: Mail] = [:]
         for one in mail {

@@ -3,10 +3,12 @@ internal import SMTP
 
 /// A search of the message history. All conditions that are set must match.
 package struct MailQuery: Hashable, Sendable {
-    /// The recipient: `ann@example.net`, `@example.net`, or a substring of an address, which is slower to search.
+    /// The recipient: `ann@example.net`, `@example.net`, `ann@`, or a substring of an address, which is slower to search.
     package var to: String?
     /// The sender, in the same forms as `to`.
     package var from: String?
+    /// Any part of the recipient or the sender, which may span the `@`.
+    package var addressPart: String?
     /// Words of the subject.
     package var subject: String?
     /// The complete Message-ID.
@@ -77,7 +79,9 @@ struct DaySearch {
             values += value
         }
         if let to = query.to?.lowercased() {
-            if let (local, name) = to.split(atLast: "@") {
+            if let local = to.removing(suffix: "@") {
+                add("local = ?", .text(local))
+            } else if let (local, name) = to.split(atLast: "@") {
                 guard
                     let domains = try keys(of: spellings(of: "@" + name).map { String($0.unicodeScalars.dropFirst()) })
                 else { return nil }
@@ -94,7 +98,11 @@ struct DaySearch {
             }
         }
         if let from = query.from?.lowercased() {
-            if from == "<>" || from.contains(bytes: "@"), !from.hasPrefix(bytes: "@") {
+            if from.hasSuffix("@") {
+                add(
+                    "sender IN (SELECT key FROM names WHERE text LIKE ? ESCAPE '\\')",
+                    .text(from.backslashEscaping("%_") + "%"))
+            } else if from == "<>" || from.contains(bytes: "@"), !from.hasPrefix(bytes: "@") {
                 guard let senders = try keys(of: from == "<>" ? [""] : spellings(of: from)) else { return nil }
                 add("sender IN (\(senders))")
             } else {
@@ -105,6 +113,15 @@ struct DaySearch {
                 add("sender IN (SELECT key FROM names WHERE \(matches))")
                 values += patterns.map(Database.Value.text)
             }
+        }
+        if let part = query.addressPart?.lowercased() {
+            let names = "(SELECT key FROM names WHERE text LIKE ? ESCAPE '\\')"
+            let halves = part.split(atLast: "@")
+            add(
+                "(sender IN \(names) OR local LIKE ? ESCAPE '\\' \(halves == nil ? "OR" : "AND") domain IN \(names))",
+                .text(pattern(part)),
+                .text(halves.map { "%" + $0.before.backslashEscaping("%_") } ?? pattern(part)),
+                .text(halves.map { $0.after.backslashEscaping("%_") + "%" } ?? pattern(part)))
         }
         if let user = query.user {
             guard let key = try key(of: user) else { return nil }

@@ -114,7 +114,7 @@ extension ReportedEvent {
         }
         if let index = tag?.recipient {
             query.recipients = [UInt32(clamping: index)]
-        } else if recipient.split(atLast: "@")?.before.isEmpty == false {
+        } else if let (local, domain) = recipient.split(atLast: "@"), !local.isEmpty, !domain.isEmpty {
             query.to = recipient
         } else if !isUnattributed {
             return []

@@ -1,0 +1,143 @@
+internal import History
+internal import MailHistory
+internal import NodeServices
+internal import Primitives
+internal import SMTP
+internal import Submission
+
+/// Searches accepted and refused mail. Refusals are replicated to every node, so they are read locally.
+extension AdminAPI {
+    private static let refusalParameters: Set<MailParameter> = [
+        .text, .to, .from, .addressPart, .user, .reply, .since, .until, .limit,
+    ]
+
+    func findMail(_ request: RoutedRequest, _ parameters: Query<MailParameter>) async throws(ServiceError)
+        -> WithRefusals<FindAnswer>
+    {
+        if let ids = parameters[.ids], isLocal(request) {
+            let rows = try await services.history?.find(named: (parameters[.rows] ?? ids).split(bytes: ","))
+            return WithRefusals(FindAnswer(mail: rows ?? []))
+        }
+        if isPeer {
+            return try await WithRefusals(history(request).mail(mailQuery(request, parameters), parameters: parameters))
+        }
+        var parameters = parameters
+        let isOnlyRefused = parameters[.state] == "refused" && !isLocal(request)
+        if isOnlyRefused { parameters[.state] = nil }
+        let query = try await mailQuery(request, parameters)
+        _ = try services.requireHistory()
+        let found = try await search(request, parameters, limit: query.limit, isOnlyRefused: isOnlyRefused)
+        guard !isLocal(request) else { return found }
+        let (answer, refused) = (found.accepted, found.refusals.refused ?? [])
+        var notes = found.refusals.notes ?? []
+        if isOnlyRefused,
+            let other = try parameters.validated().first(where: { !Self.refusalParameters.contains($0.name) })
+        {
+            notes.append("refused mail cannot be searched by \(other.name)")
+        }
+        if isOnlyRefused, services.storage.requestStore == nil {
+            notes.append("refused mail is recorded from cluster version 3 on")
+        }
+        if query.isUncertain, await !services.process.isActive(version: 4) {
+            notes.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
+        }
+        if !answer.outdatedNodes.isEmpty {
+            notes.append(
+                "mail that is only on \(answer.outdatedNodes.listed()) may be missing: older releases need the whole address"
+            )
+        }
+        if answer.mail.isEmpty, refused.isEmpty { notes += await obstacles(to: query, since: answer.since) }
+        return WithRefusals(answer, RefusalAnswer(refused, notes: notes))
+    }
+
+    /// Runs the stages of the `SearchPlan` until one finds mail.
+    private func search(_ request: RoutedRequest, _ parameters: Query<MailParameter>, limit: Int, isOnlyRefused: Bool)
+        async throws(ServiceError) -> WithRefusals<FindAnswer>
+    {
+        let hasSubjects = services.process.presentConfiguration.history.hasSubjects
+        var history = history(request)
+        var accepted = FindAnswer(mail: [])
+        var refusals = RefusalAnswer([])
+        for stage in try SearchPlan.stages(for: parameters, hasSubjects: hasSubjects) {
+            var refusalQueries: [MailQuery] = []
+            for search in stage {
+                let query = try await mailQuery(request, search)
+                if try Self.refusalParameters.isSuperset(of: search.validated().map(\.name)) {
+                    refusalQueries.append(query)
+                }
+                guard !isOnlyRefused else { continue }
+                accepted.add(try await history.mail(query, parameters: search))
+                history.unresponsiveNodes = accepted.silent
+            }
+            if !isLocal(request) { refusals = await refusedMail(matchingAny: refusalQueries) }
+            guard accepted.mail.isEmpty, refusals.refused == nil else { break }
+        }
+        accepted.mail = FindAnswer.merged(accepted.mail, limit: limit)
+        return WithRefusals(accepted, refusals)
+    }
+
+    /// - Parameter queries: Searches with the same period and limit.
+    private func refusedMail(matchingAny queries: [MailQuery]) async -> RefusalAnswer {
+        guard let first = queries.first else { return RefusalAnswer([]) }
+        var refused: [RefusedMail] = []
+        var notes: [String] = []
+        do throws(ServiceError) {
+            try await SenderLog(services).scan(.rows, since: first.since, until: first.until) { mail in
+                if queries.contains(where: { $0.matches(mail) }) { refused.append(mail) }
+                return refused.count < first.limit
+            }
+        } catch {
+            notes.append("refused mail is missing: \(error)")
+        }
+        return RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(first.limit)), notes: notes)
+    }
+
+    /// Notes that explain why this search cannot match anything.
+    private func obstacles(to query: MailQuery, since start: String?) async -> [String] {
+        let configuration = services.process.presentConfiguration
+        var notes: [String] = []
+        if let subject = query.subject {
+            if !configuration.history.hasSubjects {
+                notes.append("subjects are not recorded; to record those of future mail, set history.subjects to true")
+            } else if !subject.contains(where: { $0.isLetter || $0.isNumber }) {
+                notes.append("subjects are searched by words, and the search has none")
+            }
+        }
+        if query.since > query.until { notes.append("since is later than until") }
+        if let start = start.flatMap({ WallTime(rfc3339: $0) }), query.until < start {
+            notes.append("the period ends before the history begins (history.retention)")
+        }
+        if let name = query.upstream, !configuration.upstreams.contains(where: { $0.name == name }) {
+            notes.append("no upstream is named \(name); see baton upstreams list")
+        }
+        if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil, let note = await unknownSender(name) {
+            notes.append(note)
+        }
+        return notes
+    }
+}
+
+extension MailQuery {
+    fileprivate func matches(_ mail: RefusedMail) -> Bool {
+        func matches(_ pattern: String?, _ address: String?) -> Bool {
+            guard let pattern = pattern?.lowercased() else { return true }
+            guard let address = address?.lowercased() else { return false }
+            guard pattern.contains(bytes: "@") else {
+                return pattern == "<>" ? address.isEmpty : address.contains(bytes: pattern)
+            }
+            if pattern.hasSuffix("@") { return address.hasPrefix(bytes: pattern) }
+            let (wanted, found) = (canonicalAddress(pattern), canonicalAddress(address))
+            return wanted.hasPrefix(bytes: "@") ? found.hasSuffix(wanted) : found == wanted
+        }
+        guard let time = WallTime(rfc3339: mail.at), since <= time, time <= until, user ?? mail.name == mail.name else {
+            return false
+        }
+        if let part = addressPart?.lowercased(),
+            ![mail.recipient, mail.sender].contains(where: { $0?.lowercased().contains(bytes: part) == true })
+        {
+            return false
+        }
+        return matches(to, mail.recipient) && matches(from, mail.sender)
+            && reply.map { "\(mail.code) \(mail.reply)".lowercased().contains(bytes: $0.lowercased()) } != false
+    }
+}

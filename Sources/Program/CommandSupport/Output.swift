@@ -9,6 +9,17 @@ package enum Output {
 
     package static let isTerminal = isatty(STDOUT_FILENO) == 1
 
+    /// The width that output has to fit; nil in a pipe or file.
+    @TaskLocal package static var columns: Int?
+
+    /// The width of the terminal on standard output, or `COLUMNS` if that is set; nil without a terminal.
+    package static var terminalColumns: Int? {
+        guard isTerminal else { return nil }
+        if let columns = environment("COLUMNS").flatMap({ Int($0) }), columns > 0 { return columns }
+        var size = winsize()
+        return ioctl(STDOUT_FILENO, UInt(TIOCGWINSZ), &size) == 0 && size.ws_col > 0 ? Int(size.ws_col) : nil
+    }
+
     package static let hasColour: Bool = {
         guard isTerminal else { return false }
         let plain = environment("NO_COLOR").map { !$0.isEmpty } ?? false
@@ -70,43 +81,6 @@ package enum Output {
         write(Array("\(question) [y/N] ".utf8), to: STDERR_FILENO)
         let answer = readLine()?.lowercased() ?? ""
         return answer == "y" || answer == "yes"
-    }
-}
-
-/// A plain-text table. Each column is as wide as its widest cell, and columns are two spaces apart.
-package struct TextTable {
-    package enum Side { case left, right }
-
-    package static let width = 100
-
-    private var heads: [(text: String, side: Side)]
-    private var rows: [[String]] = []
-
-    package init(_ heads: [(String, Side)]) { self.heads = heads.map { (text: $0.0, side: $0.1) } }
-
-    package mutating func add(_ cells: [String]) { rows.append(cells.map(printable)) }
-
-    package var isEmpty: Bool { rows.isEmpty }
-
-    /// Lines of at most `width` columns: the last column is cut when they would be longer.
-    package var lines: [String] { uncutLines.map { cut($0, TextTable.width) } }
-
-    package var text: String { lines.joined(separator: "\n") + "\n" }
-
-    /// Like `lines`, but never truncated: for tables that end with numbers, which must not lose digits.
-    package var uncutLines: [String] {
-        let widths = heads.indices.map { column in
-            max(heads[column].text.count, rows.map { $0[column].count }.max() ?? 0)
-        }
-        return ([heads.map(\.text)] + rows).map { cells in
-            var line = ""
-            for (column, cell) in cells.enumerated() {
-                let padding = String(repeating: " ", count: widths[column] - cell.count)
-                line += column > 0 ? "  " : ""
-                line += heads[column].side == .right ? padding + cell : cell + padding
-            }
-            return line
-        }
     }
 }
 

@@ -1,3 +1,4 @@
+internal import CommandSupport
 internal import CJemalloc
 internal import Commands
 internal import EventLoop
@@ -22,5 +23,8 @@ OpenFiles.raiseLimit()
 let words = Array(CommandLine.arguments.dropFirst())
 // The task is detached because an `await` here would put the main thread into `dispatch_main`. That waits with all
 // signals unblocked (`sigsuspend` with an empty set), so SIGTERM would kill the node without a drain.
-Task.detached { exit(await Baton.run(words, serve: serve)) }
+Task.detached {
+    let status = await Output.$columns.withValue(Output.terminalColumns) { await Baton.run(words, serve: serve) }
+    exit(status)
+}
 while true { pause() }

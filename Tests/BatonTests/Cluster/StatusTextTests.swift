@@ -12,10 +12,10 @@ struct StatusTextTests {
         let text = StatusText(try Answers.decode(Answers.alone), colour: false).text
         #expect(
             text == """
-                healthy: accepting and delivering · every message on 1 disk · 0 nodes may fail      12:04:31Z from a
+                healthy: accepting and delivering                                                   12:04:31Z from a
 
-                NODE  STATE    VERSION  UP      IN/s  OUT/s  OWNS        SYNC p99  DISK FREE  CLIENTS
-                a     serving  0.1.0    9d 03h   212    209  3 journals  2 ms      71 %            51
+                NODE  STATE    VERSION  UP      IN/s  OUT/s  DISK FREE  CLIENTS
+                a     serving  0.1.0    9d 03h   212    209  71 %            51
 
                 QUEUE  1,204 messages, 9.8 MiB: 61 due · 118 sending · 1,019 waiting to retry · 6 held
                        oldest due 400 ms · oldest 3h 12m (01JD8Z1KAAAAAAAAAAAAAAAAAA, 9 tries, ann@example.net: 45…)

@@ -26,7 +26,7 @@ struct QueueTextTests {
         #expect(
             text == """
                 ID                             AGE     SIZE  TRIES  STATE               TO
-                01JD9Q4X7M2TAAAAAAAAAAAAAA  1m 15s  4.1 KiB      2  waiting, uncertain  bob@example.org: 451 4.7.1…
+                01JD9Q4X7M2TAAAAAAAAAAAAAA  1m 15s  4.1 KiB      2  waiting, uncertain  bob@example.org: 451 4.7.1 greylisted
                 and 2 more: raise --limit, or add a filter
                 no response from: c
 

@@ -3,29 +3,24 @@ internal import ClusterStatus
 internal import Primitives
 
 enum NodesText {
-    /// The node table of `baton status`. With a single node it omits the columns about peers.
+    /// The node table of `baton status`. With a single node it omits the columns about peers and journals.
     static func statusTable(_ nodes: [StatusAnswer.NodeAnswer]) -> [String] {
-        let isOne = nodes.count == 1
-        var heads: [(String, TextTable.Side)] = [
+        var table = TextTable([
             ("NODE", .left), ("STATE", .left), ("VERSION", .left), ("UP", .left), ("IN/s", .right), ("OUT/s", .right),
-            ("OWNS", .left),
-        ]
-        if !isOne { heads.append(("COPY LAG", .left)) }
-        heads += [("SYNC p99", .left), ("DISK FREE", .left), isOne ? ("CLIENTS", .right) : ("SEEN BY", .left)]
-        var table = TextTable(heads)
+            ("OWNS", .left), ("COPY LAG", .left), ("SYNC p99", .left), ("DISK FREE", .left), ("CLIENTS", .right),
+            ("SEEN BY", .left),
+        ])
         for node in nodes {
-            var cells = [
+            let lag = node.copyLagBytes.map { ByteCount(bytes: $0).description } ?? "-"
+            let clients = node.clientConnections.map { grouped($0) } ?? "-"
+            table.add([
                 node.name, state(node), node.version ?? "-", span(node.upSeconds),
                 node.acceptedPerSecond.map(rate) ?? "-", node.sentPerSecond.map(rate) ?? "-",
-                counted(node.journals, "journal"),
-            ]
-            if !isOne { cells.append(node.copyLagBytes.map { ByteCount(bytes: $0).description } ?? "-") }
-            cells += [
-                span(node.syncP99Seconds), percentage(free(node)),
-                isOne ? node.clientConnections.map { grouped($0) } ?? "-" : names(node.seenBy),
-            ]
-            table.add(cells)
+                counted(node.journals, "journal"), lag, span(node.syncP99Seconds), percentage(free(node)), clients,
+                names(node.seenBy),
+            ])
         }
+        table.removeColumns(nodes.count == 1 ? ["OWNS", "COPY LAG", "SYNC p99", "SEEN BY"] : ["CLIENTS"])
         return table.lines
     }
 

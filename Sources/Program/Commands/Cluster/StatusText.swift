@@ -23,9 +23,9 @@ struct StatusText {
     /// The first line. The time is right-aligned, so that it stays in place when `--watch` redraws.
     private var verdict: String {
         let right = "\(status.time.dropFirst(11).prefix(8))Z from \(status.from)"
-        let room = TextTable.width - right.count - 2
-        let left = cut(status.summary, room)
-        let padding = String(repeating: " ", count: max(2, room + 2 - left.count))
+        let left = headline
+        let room = TextTable.width - left.count - right.count
+        let padding = room >= 2 ? String(repeating: " ", count: room) : "\n"
         let tone: Output.Tone =
             switch status.verdict {
             case .healthy: status.warnings > 0 ? .warning : .good
@@ -33,6 +33,14 @@ struct StatusText {
             case .starting, .draining: .warning
             }
         return Output.tinted(left, tone, colour: colour) + padding + right
+    }
+
+    private var isStandalone: Bool { status.nodes.count == 1 && status.copies.wanted == 1 }
+
+    /// The summary. A standalone node omits its last two parts: the copies, and the nodes that may fail.
+    private var headline: String {
+        guard isStandalone, status.summary.hasSuffix("may fail") else { return status.summary }
+        return status.summary.split(bytes: " · ").dropLast(2).joined(separator: " · ")
     }
 
     private var nodes: [String] { heading(NodesText.statusTable(status.nodes)) }
@@ -45,7 +53,7 @@ struct StatusText {
     /// happens briefly after every change of the cluster.
     private var history: [String] {
         status.nodes.filter { $0.history?.state == .copying }.compactMap(StatusText.history)
-            .map { cut(printable("HISTORY  \($0)"), TextTable.width) }
+            .flatMap { folded(printable("HISTORY  \($0)"), TextTable.width) }
     }
 
     /// Describes the node's progress in copying history; nil if the node has all the history that it should have.
@@ -91,8 +99,7 @@ struct StatusText {
             var why = "\(oldest.id), \(counted(oldest.tries, "try", "tries")), \(oldest.to)"
             if !oldest.lastReply.isEmpty { why += ": \(oldest.lastReply)" }
             let head = (ages + ["oldest \(span(oldest.ageSeconds)) ("]).joined(separator: " · ")
-            // Truncate the reason, but keep the closing parenthesis.
-            lines.append("       " + head + cut(printable(why), TextTable.width - 8 - head.count) + ")")
+            lines += folded(head + why + ")", TextTable.width - 7).map { "       " + $0 }
         } else if !ages.isEmpty {
             lines.append("       " + ages.joined(separator: " · "))
         }
@@ -137,7 +144,9 @@ struct StatusText {
     /// reader's attention.
     private var upstreams: [String] {
         let areHealthy = status.upstreams.allSatisfy { $0.state == .up || $0.state == .disabled }
-        guard areHealthy, !takeovers.isEmpty else { return heading(UpstreamText.table(status.upstreams)) }
+        guard areHealthy, !takeovers.isEmpty else {
+            return heading(UpstreamText.table(status.upstreams, isBrief: isStandalone))
+        }
         let parts = status.upstreams.map { upstream in
             "\(upstream.name) \(upstream.stateWord)\(upstream.share.map { " \(percentage($0))" } ?? "")"
         }

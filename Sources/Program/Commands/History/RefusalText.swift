@@ -25,7 +25,7 @@ extension RefusalAnswer {
                 printable("\(mail.recipient ?? "-"): \(mail.reply)"),
             ])
         }
-        return table.uncutLines.joined(separator: "\n") + "\n" + noteLines
+        return table.lines.joined(separator: "\n") + "\n" + noteLines
     }
 
     var csv: String {

@@ -34,7 +34,7 @@ enum ReportText {
         let columns = columns(answer)
         var table = TextTable([(answer.by.uppercased(), .left)] + columns.map { ($0.head, .right) })
         for (name, row) in namedRows(answer, limit: limit) { table.add([name] + columns.map { $0.cell(row) }) }
-        var text = ([title(answer), ""] + table.uncutLines).joined(separator: "\n") + "\n"
+        var text = ([title(answer), ""] + table.lines).joined(separator: "\n") + "\n"
         if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.total.engagement != nil { text += "for opens, clicks and unsubscribes: add --rates\n" }
         if let count = answer.total.uncertain {
@@ -47,7 +47,7 @@ enum ReportText {
                 "\(grouped(cause.bounced)) bounced, \(grouped(cause.deferred)) deferred"
                 + (cause.resent.map { ", \(grouped($0)) resent" } ?? "")
             text += folded("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
-            if !cause.example.isEmpty { text += "  " + cut(printable(cause.example), TextTable.width - 2) + "\n" }
+            if !cause.example.isEmpty { text += "  " + printable(cause.example) + "\n" }
         }
         return text + notes(answer)
     }
@@ -74,7 +74,7 @@ enum ReportText {
 
     /// The first rows, and the total if there are several.
     static func namedRows(_ answer: ReportAnswer, limit: Int) -> [(name: String, row: ReportAnswer.Row)] {
-        let rows = answer.rows.prefix(limit).map { (cut($0.key.isEmpty ? "(none)" : $0.key, 30), $0) }
+        let rows = answer.rows.prefix(limit).map { ($0.key.isEmpty ? "(none)" : $0.key, $0) }
         return rows + (answer.rows.count > 1 ? [("total", answer.total)] : [])
     }
 

@@ -34,7 +34,7 @@ let segmentCommands = [
             Output.line(
                 table.isEmpty
                     ? "\(list.name) has no saved segments"
-                    : table.uncutLines.map { cut($0, .max) }.joined(separator: "\n"))
+                    : table.lines.joined(separator: "\n"))
         }
     },
     CommandSpec(

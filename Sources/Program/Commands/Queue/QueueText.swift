@@ -58,7 +58,7 @@ enum QueueText {
         for recipient in replies {
             lines += folded("\(recipient.address): \(recipient.lastReply)", TextTable.width)
         }
-        return lines.map { cut($0, TextTable.width) }.joined(separator: "\n") + "\n"
+        return lines.joined(separator: "\n") + "\n"
     }
 
     static func summary(_ answer: QueueSummaryAnswer, limit: Int) -> String {
@@ -73,7 +73,7 @@ enum QueueText {
                 span(row.oldestSeconds), row.state.map { "\(row.key)  \($0)" } ?? row.key,
             ])
         }
-        var text = table.lines.map { cut($0, TextTable.width) }.joined(separator: "\n") + "\n"
+        var text = table.lines.joined(separator: "\n") + "\n"
         if answer.rows.count > limit { text += "and \(grouped(answer.rows.count - limit)) more: raise --limit\n" }
         if answer.counted < answer.matched {
             text += "counted only the oldest \(grouped(answer.counted)) of \(grouped(answer.matched)) messages\n"
@@ -90,7 +90,7 @@ enum QueueText {
             let more = recipients.count > 1 ? " +\(recipients.count - 1)" : ""
             let line =
                 "  \(sample.id)  \(span(sample.ageSeconds)) old, \(short(sample.state)), \(sender(sample)) to \(to)\(more)"
-            text += cut(printable(line), TextTable.width) + "\n"
+            text += printable(line) + "\n"
         }
         if answer.verb == "resend", answer.matched > 0 {
             text += "If the upstream has delivered them without reporting it, they will arrive twice.\n"

@@ -93,7 +93,7 @@ enum CredentialCommands: String {
         for secret in secrets {
             table.add([secret.state, time(secret.expires), time(secret.lastUsed), secret.lastClient ?? "-"])
         }
-        return table.uncutLines
+        return table.lines
     }
 
     private func request(_ arguments: Arguments) throws -> CredentialRequest {

@@ -89,7 +89,7 @@ private func listTemplates(_ arguments: Arguments) async throws -> Int32 {
             ])
         }
         // A name can be longer than a line, and other commands need it whole.
-        for line in table.uncutLines { Output.line(cut(line, .max)) }
+        Output.write(table.text)
     }
 }
 

@@ -18,7 +18,7 @@ enum RoutingText {
             ])
         }
         let head = "\(printable(answer.to)) · \(route) · provider \(printable(answer.provider)) · \(next)"
-        var hosts = (answer.mailHosts ?? []).map { "  " + cut(printable($0), TextTable.width - 2) }
+        var hosts = (answer.mailHosts ?? []).map { "  " + printable($0) }
         if !hosts.isEmpty { hosts = ["", "MX hosts, in the order in which they are tried:"] + hosts }
         for upstream in answer.upstreams {
             guard let limits = upstream.siteLimits else { continue }
@@ -30,7 +30,7 @@ enum RoutingText {
         }
         var notes = answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
         if let rewrite = answer.rewrite { notes += folded("rewritten    \(printable(rewrite))", TextTable.width) }
-        return ([cut(head, TextTable.width)] + notes + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
+        return ([head] + notes + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
     }
 
     /// The lines about reputation and limits in `upstreams show`.
@@ -44,7 +44,7 @@ enum RoutingText {
             let counts =
                 "\(figure(provider.good.rounded())) good, \(figure(provider.refused.rounded())) refused recently"
             lines.append(
-                cut("at \(printable(provider.name))  trust \(provider.trust), \(state) · \(counts)", TextTable.width))
+                "at \(printable(provider.name))  trust \(provider.trust), \(state) · \(counts)")
             if provider.resultsInBlock > 0 {
                 let feedbackNote =
                     provider.refusedInBlockByFeedback > 0

@@ -34,7 +34,7 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
         Output.write(silence(answer.silent))
         for upstream in answer.upstreams where [.down, .partial].contains(upstream.state) {
             if let failure = upstream.failure {
-                Output.line(cut("\(upstream.name): \(printable(failure))", TextTable.width))
+                Output.line("\(upstream.name): \(printable(failure))")
             }
         }
     }

@@ -1,7 +1,8 @@
 internal import Node
 
 enum UpstreamText {
-    static func table(_ upstreams: [UpstreamStatus]) -> [String] {
+    /// - Parameter isBrief: Omits the shares of a single upstream, and reputations unless one has fallen.
+    static func table(_ upstreams: [UpstreamStatus], isBrief: Bool = false) -> [String] {
         let isPriced = upstreams.contains { $0.spentToday != nil }
         var columns: [(String, TextTable.Side)] = [
             ("UPSTREAM", .left), ("STATE", .left), ("SHARE", .right), ("WANTED", .right), ("OUT/s", .right),
@@ -23,6 +24,10 @@ enum UpstreamText {
             ]
             if isPriced { row.append(upstream.spentToday.map(money) ?? "-") }
             table.add(row)
+        }
+        if isBrief, upstreams.count == 1 { table.removeColumns(["SHARE", "WANTED"]) }
+        if isBrief, upstreams.allSatisfy({ $0.trust == 100 && $0.lowestAt?.trust ?? 100 == 100 }) {
+            table.removeColumns(["TRUST", "LOWEST AT"])
         }
         return table.lines
     }

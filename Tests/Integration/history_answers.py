@@ -76,7 +76,7 @@ def totals():
                 head, *lines = output(node, *words, *options).split("\n\n")[1].splitlines()
                 cells = dict(zip(head.split(), lines[min(len(rows), len(lines) - 1) if rows[1:] else 0].split(),
                                  strict=False))
-                heads = "ACCEPTED DELIVERED BOUNCED SUPPR. CANCELLED WAITING".split()
+                heads = "ACCEPTED DELIVERED BOUNCED SUPPR. CANCELLED QUEUED".split()
                 equal([int(cells[head]) for head in heads], expected, f"the table by {by}")
         equal(counts(query(node, "report", "--upstream", "up1")["total"]), [4, 1, 1, 0, 2, 0], "one upstream")
         output(node, "report", "--by", "user", "--picture", f"{stage.directory}/chart.svg")

@@ -17,8 +17,9 @@ struct StatusTextTests {
                 NODE  STATE    VERSION  UP      IN/s  OUT/s  DISK FREE  CLIENTS
                 a     serving  0.1.0    9d 03h   212    209  71 %            51
 
-                QUEUE  1,204 messages, 9.8 MiB: 61 due · 118 sending · 1,019 waiting to retry · 6 held
-                       oldest due 400 ms · oldest 3h 12m (01JD8Z1KAAAAAAAAAAAAAAAAAA, 9 tries, ann@example.net: 45…)
+                QUEUE  1,204 messages, 9.8 MiB: 61 due · 118 sending · 1,019 deferred · 6 held
+                       oldest due 400 ms · oldest 3h 12m (01JD8Z1KAAAAAAAAAAAAAAAAAA, 9 tries, ann@example.net: 451
+                       4.7.1 greylisted)
                 5 MIN  accepted 190,502 · delivered 189,871 · deferred 603 · bounced 28 · uncertain 0
 
                 UPSTREAM  STATE  SHARE  WANTED  OUT/s  LIMIT  CONNS    4xx    5xx     p50  TRUST  LOWEST AT

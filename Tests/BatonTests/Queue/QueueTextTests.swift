@@ -40,7 +40,7 @@ struct QueueTextTests {
         #expect(text.hasPrefix("01JD9Q4X7M2TAAAAAAAAAAAAAA  <> to 2 recipients · 4.1 KiB · <8f1c@shop.example>\n"))
         #expect(text.contains(" · journal 8V3K owned by b · 2 attempts\n"))
         #expect(text.contains("\nuncertain: "))
-        #expect(text.contains("\nbob@example.org  retrying       2  own       12:11:53Z\n"))
+        #expect(text.contains("\nbob@example.org  deferred       2  own       12:11:53Z\n"))
         #expect(text.hasSuffix("\nbob@example.org: 451 4.7.1 greylisted\n"))
     }
 
@@ -56,7 +56,7 @@ struct QueueTextTests {
 
                 """)
         answer.outcomes = ["done": 1200, "sent": 4]
-        #expect(QueueText.outcomes(answer) == "hold: 1,200 done · 4 too late, already sent\n")
+        #expect(QueueText.outcomes(answer) == "hold: 1,200 done · 4 too late, already delivered\n")
     }
 
     @Test("a trace has a column of times and marks at the right edge")

@@ -102,7 +102,7 @@ enum WaitGoal: String, CaseIterable {
             }
             if let reason = copies.limitedBy, copies.mayFail == 0 { return "no node may fail, because \(reason)" }
             return
-                "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(copies.mayFail) nodes may fail"
+                "every message is on at least \(copies.fewest) of \(counted(copies.wanted, "disk")), and \(counted(copies.mayFail, "node")) may fail"
         case .canLoseZone:
             guard let zones = status.zones else { return "the nodes are not in several zones; set node.zone on each" }
             return zones.mayFail ? WaitGoal.canLoseOne.missing(status) : zones.words

@@ -74,7 +74,7 @@ struct StatusText {
     private var kept: [String] {
         guard let count = status.queue.kept else { return [] }
         let size = ByteCount(bytes: status.queue.keptBytes ?? 0)
-        return ["       also keeps \(counted(count, "sent message")) (\(size)) until delivery is confirmed"]
+        return ["       also keeps \(counted(count, "delivered message")) (\(size)) until delivery is confirmed"]
     }
 
     private var queue: [String] { queued + kept }
@@ -84,7 +84,7 @@ struct StatusText {
         guard queue.messages > 0 else { return ["QUEUE  empty"] }
         var parts = [
             "\(grouped(queue.due)) due", "\(grouped(queue.sending)) sending",
-            "\(grouped(queue.retrying)) waiting to retry",
+            "\(grouped(queue.retrying)) deferred",
         ]
         if queue.waitingForUpstream > 0 { parts.append("\(grouped(queue.waitingForUpstream)) waiting for upstream") }
         if queue.held > 0 { parts.append("\(grouped(queue.held)) held") }

@@ -42,9 +42,10 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
     if arguments.has("csv"), arguments.has("json") { throw UsageError("--csv cannot be combined with --json") }
     let client = try AdminClient(arguments)
     var query: Query<MailParameter> = arguments.query(
-        .to, .from, .subject, .user, .upstream, .state, .reply, .late, .since, .until, .limit, .messageId, .queueId,
+        .to, .from, .subject, .user, .upstream, .reply, .late, .since, .until, .limit, .messageId, .queueId,
         .tag)
     query[.text] = text
+    query[.state] = try arguments.text("state").map(StateWords.historyFilter)
     for flag in [MailParameter.complained, .uncertain] where arguments.has(flag.rawValue) { query[flag] = "1" }
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
@@ -83,7 +84,7 @@ enum FindText {
             ]
             table.add([
                 "\(mail.accepted.prefix(10)) \(mail.accepted.dropFirst(11).prefix(8))", mail.id,
-                ([mail.state] + marks.filter(\.0).map(\.1)).joined(separator: ", "),
+                ([StateWords.word(forHistory: mail.state)] + marks.filter(\.0).map(\.1)).joined(separator: ", "),
                 mail.state == "waiting" ? "-" : span(mail.delaySeconds),
                 text,
             ])

@@ -17,7 +17,7 @@ enum ReportText {
             columns.insert(contentsOf: [count("ACCEPTED", \.accepted), count("DELIVERED", \.delivered)], at: 0)
             columns += [
                 count("SPAM", \.complained), count("SUPPR.", \.suppressed), count("CANCELLED", \.cancelled),
-                count("WAITING", \.waiting),
+                count("QUEUED", \.waiting),
             ]
         }
         if answer.total.before != nil {

@@ -12,7 +12,7 @@ private let filters = [
     OptionSpec("at", "PROVIDER", "with a recipient at this mailbox provider (such as google) or domain"),
     OptionSpec("message-id", "TEXT", "with this text in the Message-ID header"),
     OptionSpec("upstream", "NAME", "last attempted through this upstream"),
-    OptionSpec("state", "STATE", "due, sending, retrying, waiting, held, scheduled, cancelled, unconfirmed"),
+    OptionSpec("state", "STATE", "due, sending, deferred, waiting, held, scheduled, cancelled, unconfirmed"),
     OptionSpec("older-than", "2h", "accepted more than this long ago"),
     OptionSpec("uncertain", nil, "only messages that may have been delivered already"),
 ]
@@ -96,7 +96,8 @@ private func action(_ verb: String, _ summary: String, example: String? = nil) -
 private func query(_ arguments: Arguments, ids: [String] = []) throws -> Query<QueueParameter> {
     _ = try arguments.duration("older-than")
     var query: Query<QueueParameter> = arguments.query(
-        .to, .from, .user, .client, .messageId, .upstream, .state, .olderThan)
+        .to, .from, .user, .client, .messageId, .upstream, .olderThan)
+    query[.state] = try arguments.text("state").map(StateWords.queueFilter)
     query[.provider] = arguments.text("at")
     query[.uncertain] = arguments.has("uncertain") ? "1" : nil
     query[all: .id] = ids
@@ -190,7 +191,7 @@ private func selection(_ verb: String, _ arguments: Arguments) throws -> ActionR
     } else {
         filter.upstream = arguments.text("upstream")
     }
-    filter.state = arguments.text("state")
+    filter.state = try arguments.text("state").map(StateWords.queueFilter)
     if verb == "resend", arguments.plain.isEmpty, !arguments.has("unconfirmed") || filter.upstream == nil {
         throw UsageError("expected --unconfirmed --upstream NAME, or message ids")
     }

@@ -48,7 +48,7 @@ enum QueueText {
         for recipient in message.recipients {
             let due = recipient.due.map { recipient.state == "scheduled" ? date($0) : "\($0.dropFirst(11).prefix(8))Z" }
             table.add([
-                recipient.address, recipient.state, grouped(recipient.tries),
+                recipient.address, StateWords.word(forQueue: recipient.state), grouped(recipient.tries),
                 recipient.upstream.isEmpty ? "-" : recipient.upstream, due ?? "-",
             ])
         }
@@ -68,9 +68,10 @@ enum QueueText {
             (answer.by.uppercased(), .left),
         ])
         for row in answer.rows.prefix(limit) {
+            let key = answer.by == "state" ? StateWords.word(forQueue: row.key) : row.key
             table.add([
                 grouped(row.messages), grouped(row.recipients), ByteCount(bytes: row.bytes).description,
-                span(row.oldestSeconds), row.state.map { "\(row.key)  \($0)" } ?? row.key,
+                span(row.oldestSeconds), row.state.map { "\(key)  \($0)" } ?? key,
             ])
         }
         var text = table.lines.joined(separator: "\n") + "\n"
@@ -89,7 +90,7 @@ enum QueueText {
             let to = recipients.first ?? "nobody"
             let more = recipients.count > 1 ? " +\(recipients.count - 1)" : ""
             let line =
-                "  \(sample.id)  \(span(sample.ageSeconds)) old, \(short(sample.state)), \(sender(sample)) to \(to)\(more)"
+                "  \(sample.id)  \(span(sample.ageSeconds)) old, \(StateWords.word(forQueue: sample.state)), \(sender(sample)) to \(to)\(more)"
             text += printable(line) + "\n"
         }
         if answer.verb == "resend", answer.matched > 0 {
@@ -100,7 +101,7 @@ enum QueueText {
 
     static func outcomes(_ answer: ActionAnswer) -> String {
         let words = [
-            "done": "done", "sent": "too late, already sent",
+            "done": "done", "sent": "too late, already delivered",
             "unanswered": "done, but may have arrived: the upstream did not reply",
             "notFound": "no longer in the queue", "nothingToDo": "nothing to do",
             "tryAgain": "unchanged: the journal has no owner at present, try again",
@@ -122,12 +123,13 @@ enum QueueText {
 
     /// The state for a table cell. For a scheduled message, it is the time at which it is due.
     private static func state(_ message: MessageAnswer) -> String {
-        guard message.state == "scheduled", let due = message.due else { return short(message.state) }
+        guard message.state == "scheduled", let due = message.due else {
+            return StateWords.word(forQueue: message.state)
+        }
         return "until \(date(due))"
     }
 
     /// `2026-12-24 18:00Z`
     private static func date(_ time: String) -> String { "\(time.prefix(10)) \(time.dropFirst(11).prefix(5))Z" }
 
-    private static func short(_ state: String) -> String { state == "waiting for upstream" ? "waiting" : state }
 }

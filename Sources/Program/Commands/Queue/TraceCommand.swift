@@ -33,7 +33,7 @@ enum TraceText {
                 lines.append(String(day))
             }
             let node = event.node + String(repeating: " ", count: max(0, 4 - event.node.count))
-            let mark = event.mark.map { "[\($0)]" } ?? ""
+            let mark = event.mark.map { "[\(StateWords.word(forQueue: $0))]" } ?? ""
             let left = "\(event.time.dropFirst(11).dropLast())  \(node)  "
             let room = TextTable.width - left.count - (mark.isEmpty ? 0 : mark.count + 2)
             let what = folded(event.text, room)
@@ -88,7 +88,7 @@ enum TraceText {
         var parts = ["delivered \(trace.delivered) of \(trace.recipients.count)"]
         // The state is omitted if every recipient is delivered.
         if trace.delivered < trace.recipients.count || !trace.finished {
-            parts.append(trace.finished ? "finished" : trace.message?.state ?? "unfinished")
+            parts.append(trace.finished ? "finished" : StateWords.word(forQueue: trace.message?.state ?? "unfinished"))
         }
         if let last = lastDelivery(trace) { parts.append("last delivery \(last) after acceptance") }
         if trace.takeovers > 0 { parts.append("survived \(counted(trace.takeovers, "takeover"))") }

@@ -58,9 +58,9 @@ enum UpstreamText {
         var lines = table([upstream])
         lines.append("")
         lines.append(
-            "since start  \(grouped(upstream.sent)) sent · \(grouped(upstream.deferred)) deferred · \(grouped(upstream.failed)) failed"
+            "since start  \(grouped(upstream.sent)) delivered · \(grouped(upstream.deferred)) deferred · \(grouped(upstream.failed)) bounced"
         )
-        lines.append("ready        \(grouped(upstream.ready)) messages waiting for this upstream")
+        lines.append("ready        \(counted(upstream.ready, "message")) waiting for this upstream")
         if let today = upstream.spentToday {
             let month = upstream.spentThisMonth.map { " · \(money($0)) this month" } ?? ""
             lines.append("spent        \(money(today)) today\(month)")
@@ -105,7 +105,8 @@ enum UpstreamText {
 
     private static func table(_ sources: [SourceStatus]) -> [String] {
         var table = TextTable([
-            ("NODE", .left), ("SOURCE", .left), ("EHLO", .left), ("SENT", .right), ("4xx", .right), ("5xx", .right),
+            ("NODE", .left), ("SOURCE", .left), ("EHLO", .left), ("DELIVERED", .right), ("4xx", .right),
+            ("5xx", .right),
             ("TRUST", .right), ("BLOCKED AT", .left),
         ])
         for source in sources {

@@ -1,0 +1,37 @@
+/// One word for each state of mail in all text output. The queue and the history have released different words, which JSON, CSV and
+/// the admin API keep.
+enum StateWords {
+    private static let queueOnly = ["due", "sending", "scheduled", "unconfirmed"]
+    private static let historyOnly = ["pending", "delivered", "bounced", "expired", "suppressed", "refused"]
+    private static let shared = ["deferred", "held", "cancelled"]
+    private static let synonyms = [
+        "retrying": "deferred", "waiting for upstream": "waiting", "failed": "bounced", "sent": "delivered",
+    ]
+
+    /// The word for a state of the queue, or for a mark in a trace.
+    static func word(forQueue state: String) -> String { synonyms[state] ?? state }
+
+    static func word(forHistory state: String) -> String { state == "waiting" ? "pending" : state }
+
+    /// The admin API's value for `--state` of a queue command.
+    static func queueFilter(_ given: String) throws(UsageError) -> String {
+        let word = word(forQueue: given)
+        try check(word, isIn: queueOnly + ["waiting"] + shared, others: historyOnly, of: "find")
+        return word == "deferred" ? "retrying" : word
+    }
+
+    /// The admin API's value for `--state` of `find`.
+    static func historyFilter(_ given: String) throws(UsageError) -> String {
+        let word = word(forHistory: word(forQueue: given))
+        try check(word, isIn: historyOnly + shared, others: queueOnly, of: "queue list")
+        return word == "pending" ? "waiting" : word
+    }
+
+    private static func check(_ word: String, isIn known: [String], others: [String], of command: String)
+        throws(UsageError)
+    {
+        guard !known.contains(word) else { return }
+        let hint = others.contains(word) ? "; for that state, run: baton \(command) --state \(word)" : ""
+        throw UsageError("--state: expected one of \(known.joined(separator: ", ")), got \(word)\(hint)")
+    }
+}

@@ -23,6 +23,7 @@ func commands(in text: String) -> [[String]] {
 
 /// Why a command would be refused; nil when it is there, with its options.
 func complaint(_ words: [String]) -> String? {
+    let words = CommandAliases.resolve(words)
     let matching = Baton.commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
     // A group by itself lists what it has.
     if words.count == 1, Baton.commands.contains(where: { $0.path[0] == words[0] }) { return nil }

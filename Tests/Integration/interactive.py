@@ -173,7 +173,7 @@ def completion():
             return sorted(subprocess.check_output(words, cwd=stage.directory, text=True).split())
 
         for line, expected in {
-            "qu": ["quarantine", "queue"], "queue ret": ["retry"], "bans l": ["lift"],
+            "qu": ["quarantine", "queue"], "queue ret": ["retry"], "bans l": ["lift", "list"],
             "queue list --ol": ["--older-than"], "trace 01JD --json --di": ["--dialogue"],
             "classify rep": ["replies.tsv"], "classify ./r": ["./replies.tsv"],
         }.items():

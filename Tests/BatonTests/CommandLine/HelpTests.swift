@@ -16,13 +16,20 @@ struct HelpTests {
         for line in lines { #expect(line.count <= 80, "\(line)") }
     }
 
-    @Test("every command is reachable from the screen, by its first word and by its group")
-    func reachable() throws {
-        let rows = Help.screen.split(separator: "\n").map { $0.split { " *".contains($0) }.map(String.init) }
-        for command in Baton.commands {
-            let row = try #require(rows.dropFirst(2).first { $0.dropFirst().contains(command.path[0]) })
-            #expect(Help.list(ofGroup: row[0])?.contains("  baton \(command.name) ") == true, "\(command.name)")
-        }
+    @Test("every command is reachable from the screen, by its group")
+    func reachable() {
+        let groups = Help.screen.split { !$0.isLetter }.compactMap { Help.list(ofGroup: String($0)) }.joined()
+        for command in Baton.commands { #expect(groups.contains("  baton \(command.name) "), "\(command.name)") }
+    }
+
+    @Test("it begins with a dozen commands", arguments: [Help.screen, Help.overview])
+    func everydayCommands(_ help: String) {
+        #expect(help.split(separator: "\n\n")[1].split(separator: "\n").count == 12)
+    }
+
+    @Test("no alias hides a command")
+    func aliases() {
+        for command in Baton.commands { #expect(CommandAliases.resolve(command.path) == command.path) }
     }
 
     @Test("a group's name hides no command's help, and is no command itself")

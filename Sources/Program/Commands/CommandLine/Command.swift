@@ -72,6 +72,7 @@ package enum Baton {
             Output.write(list)
             return 0
         }
+        let words = CommandAliases.resolve(words)
         let matching = commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
         guard let command = matching else { return unknown(words) }
         let rest = Array(words.dropFirst(command.path.count))
@@ -107,12 +108,16 @@ package enum Baton {
         let group = commands.filter { $0.path.first == words.first }
         guard group.isEmpty else {
             if words.count > 1, !words[1].hasPrefix("-") {
-                let known = group.compactMap { $0.path.count > 1 ? $0.path[1] : nil }
-                let hint = nearest(words[1], of: known).map { "; did you mean \($0)?" } ?? ""
+                let known =
+                    group.compactMap { $0.path.count > 1 ? $0.path[1] : nil }
+                    + CommandAliases.verbs(of: words[0]).map(\.verb)
+                let hint =
+                    nearest(words[1], of: known).map { "; did you mean \($0)?" }
+                    ?? "; the commands are \(listed(known))"
                 Output.error("baton \(words[0]): unknown command \(words[1])\(hint)")
                 return 2
             }
-            Output.write(Help.list(of: group))
+            Output.write(Help.list(of: group) + Help.aliases(of: words[0]))
             return words.contains("--help") || words.contains("-h") ? 0 : 2
         }
         let hint = nearest(words[0], of: commands.map { $0.path[0] }).map { "; did you mean \($0)?" } ?? ""

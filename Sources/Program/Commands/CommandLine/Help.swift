@@ -1,21 +1,28 @@
 /// The text of `--help` and `completions bash`, generated from the table of commands.
 enum Help {
-    /// `baton --help` on a terminal: the groups, in at most 24 lines of 80 columns.
+    /// What the operator of a relay needs. The help begins with these commands.
+    private static let everydayNames = [
+        "setup", "doctor", "status", "explain", "find", "trace", "queue list", "queue retry", "upstreams list",
+        "report", "user add", "config apply",
+    ]
+
+    private static var everydayCommands: [CommandSpec] {
+        everydayNames.compactMap { name in Baton.commands.first { $0.name == name } }
+    }
+
+    /// `baton --help` on a terminal: the everyday commands and the groups, in at most 24 lines of 80 columns.
     static var screen: String {
-        var table = TextTable([("GROUP", .left), ("COMMANDS (* has subcommands)", .left)])
-        for group in HelpPage.groups {
-            var words: [String] = []
-            for command in group.commands {
-                let hasSubcommands = group.commands.contains { $0.path[0] == command.path[0] && $0.path.count > 1 }
-                let word = command.path[0] + (hasSubcommands ? "*" : "")
-                if !words.contains(word) { words.append(word) }
-            }
-            table.add([group.name, words.joined(separator: "  ")])
+        let width = everydayNames.map(\.count).max() ?? 0
+        let commands = everydayCommands.map {
+            "  \($0.name)\(String(repeating: " ", count: width - $0.name.count))  \($0.summary)"
         }
+        let groups = folded("All commands, by group: " + HelpPage.groups.map(\.name).joined(separator: ", "), 80)
         return """
             baton: a highly available SMTP relay
 
-            \(table.lines.joined(separator: "\n"))
+            \(commands.joined(separator: "\n"))
+
+            \(groups.joined(separator: "\n"))
 
             baton GROUP --help     lists a group's commands and what they do
             baton COMMAND --help   shows options and examples; most commands accept --json
@@ -31,7 +38,8 @@ enum Help {
         """
         baton: a highly available SMTP relay
 
-        \(list(of: Baton.commands))
+        \(list(of: everydayCommands))
+        \(list(of: Baton.commands.filter { !everydayNames.contains($0.name) }))
         Run baton COMMAND --help for options and examples. Commands that show data accept --json.
         Exit status: 0 success · 1 failure or problem found · 2 usage error · 3 no node responded
 
@@ -52,6 +60,11 @@ enum Help {
             let padding = String(repeating: " ", count: max(2, width + 2 - name.count))
             return "  \(name)\(padding)\(command.summary)\n"
         }.joined()
+    }
+
+    static func aliases(of noun: String) -> String {
+        CommandAliases.verbs(of: noun).map { "  baton \(noun) \($0.verb) is the same as baton \($0.command)\n" }
+            .joined()
     }
 
     static func text(of command: CommandSpec) -> String {
@@ -88,7 +101,11 @@ enum Help {
             // A command such as `bans` has both verbs and options of its own.
             let own = group.first { $0.path.count == 1 }
             let pattern = verbs.isEmpty ? "'\(first) '*|\(first)" : first
-            cases += branch(pattern, verbs + (own.map(options) ?? []))
+            cases += branch(pattern, verbs + CommandAliases.verbs(of: first).map(\.verb) + (own.map(options) ?? []))
+            for (verb, name) in CommandAliases.verbs(of: first) where !verbs.isEmpty {
+                guard let command = Baton.commands.first(where: { $0.name == name }) else { continue }
+                cases += branch("'\(first) \(verb)'", options(of: command))
+            }
             for command in group where command.path.count > 1 {
                 cases += branch("'\(command.path.joined(separator: " "))'", options(of: command))
             }

@@ -1,0 +1,41 @@
+internal import Primitives
+
+/// Other spellings of commands: every noun works in singular and plural, and has the verb `list`.
+enum CommandAliases {
+    private static let nouns = [
+        "alert", "ban", "broadcast", "domain", "event", "journal", "key", "lease", "list", "node", "queue", "rule",
+        "segment", "suppression", "template", "unsubscribe", "upstream", "user", "webhook",
+    ]
+
+    private static let aliases: KeyValuePairs<String, String> = [
+        "node list": "nodes", "lease list": "leases", "journal list": "journals", "event list": "events",
+        "ban list": "bans",
+        "list list": "list show", "rule list": "queue suspend --list", "node drain": "drain", "node resume": "resume",
+        "cluster status": "status", "queue flush": "queue retry --all --yes",
+    ]
+
+    /// Rewrites a command line to the spelling in the table of commands.
+    static func resolve(_ words: [String]) -> [String] {
+        guard let first = words.first else { return words }
+        let nouns = spellings(of: first)
+        if let verb = words.dropFirst().first {
+            let command = Baton.commands.first { nouns.contains($0.path[0]) && $0.path.dropFirst() == [verb] }
+            let alias = verbs(of: first).first { $0.verb == verb }
+            if let path = command?.path ?? alias?.command.split(bytes: " ") { return path + words.dropFirst(2) }
+        }
+        let known = nouns.first { noun in Baton.commands.contains { $0.path[0] == noun } }
+        return [known ?? first] + words.dropFirst()
+    }
+
+    /// The verbs that a noun has only as aliases.
+    static func verbs(of noun: String) -> [(verb: String, command: String)] {
+        spellings(of: noun).flatMap { noun in
+            aliases.compactMap { alias, command in alias.removing(prefix: noun + " ").map { ($0, command) } }
+        }
+    }
+
+    /// The word itself, and then its other number if it is a noun.
+    private static func spellings(of word: String) -> [String] {
+        [word] + (nouns.contains(word) ? [word + "s"] : nouns.filter { $0 + "s" == word })
+    }
+}

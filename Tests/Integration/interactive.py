@@ -16,10 +16,13 @@ from support import BATON, Stage, Upstream, check, command, connect, equal, free
 class Running:
     """A command whose input and output are a terminal, or whose output is a pipe."""
 
-    def __init__(self, stage, *words, is_terminal=True):
+    def __init__(self, stage, *words, is_terminal=True, columns=0):
         own, theirs = pty.openpty() if is_terminal else os.pipe()
+        if columns:
+            termios.tcsetwinsize(theirs, (24, columns))
         self.process = subprocess.Popen(
-            [BATON, *words], stdin=theirs if is_terminal else subprocess.DEVNULL, stdout=theirs, stderr=theirs)
+            [BATON, *words], stdin=theirs if is_terminal else subprocess.DEVNULL, stdout=theirs, stderr=theirs,
+            env={**os.environ, "COLUMNS": ""})
         os.close(theirs)
         self.file, self.output, self.position = open(own, "r+b" if is_terminal else "rb", buffering=0), b"", 0
         stage.cleanups += [self.file.close, self.process.wait, self.process.kill]
@@ -106,6 +109,53 @@ def confirmations():
             until(lambda count=count, after=after: count() == after, f"{words} takes effect")
 
 
+def destruction():
+    """What cannot be undone asks on a terminal, but not in a script; what can be undone does not ask"""
+    with Stage() as stage:
+        node = stage.node([free_port()]).start()
+
+        def typed(*words):
+            return Running(stage, *words, "--config", node.path)
+
+        for name in "kept", "confirmed", "forced", "scripted":
+            equal(command(node, "key", "add", name, "--sender", "*@example.com").returncode, 0, name)
+        for name, reply, status in ("kept", "", 1), ("confirmed", "y", 0):
+            asking = typed("keys", "remove", name)
+            asking.answer(f"permanently revoke the API key {name}?", reply)
+            asking.finish(status)
+        typed("key", "remove", "forced", "--yes").finish(0)
+        equal(command(node, "key", "remove", "scripted").returncode, 0, "exit status without a terminal")
+        keys = json.loads(command(node, "key", "list", "--json").stdout)["keys"]
+        equal([key["name"] for key in keys], ["kept"], "the remaining keys")
+        submit(node, "Subject: x\r\n\r\nhello\r\n")
+        (message,) = json.loads(command(node, "queue", "list", "--json").stdout)["messages"]
+        asking = typed("queue", "cancel", message["id"], "--now")
+        asking.answer("permanently delete", "n")
+        asking.finish(1)
+        typed("queue", "cancel", message["id"]).finish(0)
+
+
+def tables_and_words():
+    """A reply is whole at any width and in a pipe, a state has one word, and every noun has list"""
+    reply = "450 4.2.1 " + "the mailbox is busy, " * 5 + "try later"
+    with Stage() as stage:
+        node = stage.node([Upstream(stage, lambda _, step, to: reply if step == "RCPT" else None).port]).start()
+        submit(node, "Subject: x\r\n\r\nhello\r\n")
+        for words in ["find"], ["queue", "list"]:
+            for state in "deferred", "retrying":
+                line = [*words, "--state", state]
+                until(lambda line=line: re.search(f" deferred .*{reply}", command(node, *line).stdout), str(line))
+        for columns in 80, 120, 250:
+            lines = Running(stage, "find", "--config", node.path, columns=columns).finish(0).splitlines()
+            check(reply in " ".join(" ".join(lines).split()), f"the reply is cut: {lines}")
+            equal((max(map(len, lines)) <= columns, len(lines) == 2), (True, columns == 250), f"the layout of {lines}")
+        check("baton find --state bounced" in command(node, "queue", "list", "--state", "failed").stderr, "no hint")
+        for noun in "node", "lease", "journal", "event", "ban", "rule", "suppression", "user":
+            for spelling in noun, f"{noun}s":
+                equal(command(node, spelling, "list").returncode, 0, f"exit status of {spelling} list")
+        equal(re.findall("may fail|OWNS|SYNC|WANTED", command(node, "status").stdout), [], "a cluster's figures")
+
+
 def setup():
     """setup asks for what is missing, finds this host by its address, and writes what the options would write"""
     with Stage() as stage:
@@ -184,4 +234,4 @@ def completion():
 
 
 if __name__ == "__main__":
-    main(passwords, confirmations, setup, following, completion)
+    main(passwords, confirmations, destruction, tables_and_words, setup, following, completion)

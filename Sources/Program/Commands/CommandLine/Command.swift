@@ -50,7 +50,7 @@ package enum Baton {
     /// Runs a node from a configuration file. The program supplies it, so that the commands do not depend on the servers.
     package typealias Serve = (_ path: String) async throws -> Int32
 
-    static let commands = declaredCommands.map(\.withEnsureOption)
+    static let commands = declaredCommands.map(\.withEnsureOption.withConfirmation)
     private static let declaredCommands: [CommandSpec] =
         serveCommands + setupCommands + upgradeCommands + statusCommands + checkCommands + clusterCommands
         + maintenanceCommands + configurationCommands + queueCommands + quarantineCommands + suppressionCommands

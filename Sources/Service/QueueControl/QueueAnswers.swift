@@ -178,7 +178,7 @@ extension DialogueAnswer.Transaction {
     init(_ dialogue: Dialogue, node: String) {
         self.init(
             node: node, upstream: dialogue.upstream, remote: dialogue.remote, attempt: dialogue.attempt,
-            lines: dialogue.lines.map { Line(time: $0.time.rfc3339, from: "\($0.speaker)", text: $0.text) })
+            lines: dialogue.lines.map { Line(time: $0.time.rfc3339, from: $0.speaker.name, text: $0.text) })
     }
 }
 

@@ -35,6 +35,11 @@ package actor ConfigurationFiles {
 
     /// The content of `FILE.rollback`: the configuration that the last `config apply` replaced.
     private struct Undo: Codable {
+        private enum CodingKeys: String, CodingKey {
+            case revision, written
+            case former = "former"
+        }
+
         let revision: ConfigurationRevision
         let written: Data
         var former: ConfigurationSnapshot

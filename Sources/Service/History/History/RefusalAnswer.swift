@@ -2,6 +2,11 @@ package import Submission
 
 /// What `GET /api/v1/mail` and `GET /api/v1/report` return besides the accepted mail. Empty lists are omitted.
 package struct RefusalAnswer: Codable, Sendable {
+    private enum CodingKeys: String, CodingKey {
+        case refused
+        case notes = "notes"
+    }
+
     /// For a search, the refusals, newest first. For a report, one total per sender, largest first.
     package var refused: [RefusedMail]?
     /// Explains why the search cannot match anything, for example because subjects are not recorded.

@@ -31,6 +31,11 @@ enum PeerFeedback {
     }
 
     struct Match: Codable {
+        private enum CodingKeys: String, CodingKey {
+            case knowledge, isInFlight
+            case isHeard = "isHeard"
+        }
+
         var knowledge: Knowledge
         var isHeard: Bool
         /// The node is waiting for the `250` of a message that the event may be about.

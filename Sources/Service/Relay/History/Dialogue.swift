@@ -4,7 +4,18 @@ package import Primitives
 
 /// The SMTP transcript of one attempt, without content and secrets: the connection's start, then MAIL to the last reply.
 package struct Dialogue: Hashable, Sendable {
-    package enum Speaker: UInt8, Hashable, Sendable { case baton, upstream, note }
+    package enum Speaker: UInt8, Hashable, Sendable {
+        case baton, upstream, note
+
+        /// The released word in JSON.
+        package var name: String {
+            switch self {
+            case .baton: "baton"
+            case .upstream: "upstream"
+            case .note: "note"
+            }
+        }
+    }
 
     package struct Line: Hashable, Sendable {
         package var time: WallTime

@@ -75,9 +75,9 @@ private final class Simulation {
                 cluster.ask(voter.index, from: node) { [self] in
                     let peers = Liveness(cluster: cluster, node: voter.index)
                     let isGranted = claims[voter.index].grant(message, to: replica(node), peers, at: cluster.now)
-                    return ClaimVote(isGranted: isGranted, stored: stored[voter.index][message.name]).encoded
+                    return RequestClaimVote(isGranted: isGranted, stored: stored[voter.index][message.name]).encoded
                 } receive: { [self] (response: [UInt8]?) in
-                    perform(claims[node].count(response.map(ClaimVote.init), on: message), at: node)
+                    perform(claims[node].count(response.map(RequestClaimVote.init), on: message), at: node)
                 }
             case .sendRelease(let message, let voter):
                 cluster.send(to: voter.index) { [self] in claims[voter.index].revoke(message) }

@@ -27,7 +27,7 @@ struct LargeMessageTests {
         var row = MailRow(
             id: MessageID(.zero), recipient: 0, local: "ann", domain: "example.net", sender: "", user: "", size: 1,
             messageID: "", changed: WallTime(milliseconds: 0))
-        row.setOperatorNote(by: "ann", reason: String(repeating: "x", count: 900_000))
+        row.setOperatorComment(by: "ann", reason: String(repeating: "x", count: 900_000))
         #expect(row.reply == "by ann: " + String(repeating: "x", count: 1000))
     }
 }

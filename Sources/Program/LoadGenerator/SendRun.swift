@@ -16,7 +16,7 @@ final class SendRun {
     let mail: TestMail
     let loop = CallbackLoop()
     private(set) var statistics = SendStatistics()
-    private let book: MessageLog?
+    private let messageLog: MessageLog?
     private var signals: SignalPipe?
     private var sessions: [ObjectIdentifier: SendSession] = [:]
     private var idleSessions: [SendSession] = []
@@ -37,7 +37,7 @@ final class SendRun {
 
     init(_ options: SendOptions, book: MessageLog?) {
         self.options = options
-        self.book = book
+        self.messageLog = book
         mail = TestMail(
             seed: options.seed, from: options.from, to: options.to, size: options.size, run: options.run)
         nextNumber = options.first
@@ -50,7 +50,7 @@ final class SendRun {
             on: loop, stop: { [self] in isStopping = true },
             report: { [self] in printLine(statistics.text(options, seconds: elapsed)) })
         loop.endOfTurn = { [self] in
-            book?.flush()
+            messageLog?.flush()
             if isFinished { loop.isStopped = true }
         }
         statistics.startedAt = NanosecondClock.wall()
@@ -58,7 +58,7 @@ final class SendRun {
         watchProgress()
         loop.run()
         for item in retryQueue { settle(item.message, "unsent", reply: "given up") }
-        book?.flush()
+        messageLog?.flush()
         statistics.endedAt = NanosecondClock.wall()
     }
 
@@ -127,10 +127,10 @@ final class SendRun {
         statistics.accepted += 1
         statistics.acceptedBytes += transaction.size
         statistics.latencies.add(nanoseconds: latency)
-        if let book {
+        if let book = messageLog {
             let words = reply.split(separator: " ")
             let id = words.lastIndex { $0 == "as" }.flatMap { words.dropFirst($0 + 1).first } ?? ""
-            book.add(
+            messageLog.add(
                 line(
                     transaction.message, "accepted", id: String(id), digest: transaction.digest, size: transaction.size,
                     latency: latency, recipients: transaction.acceptedRecipients, reply: reply))
@@ -167,8 +167,8 @@ final class SendRun {
             scheduleRetry(transaction.message)
         } else {
             pending -= 1
-            if let book {
-                book.add(
+            if let book = messageLog {
+                messageLog.add(
                     line(
                         transaction.message, "unanswered", id: "", digest: transaction.digest, size: transaction.size,
                         latency: loop.now - transaction.dotSentAt, recipients: transaction.acceptedRecipients,
@@ -188,7 +188,7 @@ final class SendRun {
     private func settle(_ message: Message, _ status: String, reply: String) {
         statistics.unsent += 1
         if statistics.failureReason.isEmpty || status == "refused" { statistics.failureReason = reply }
-        book?.add(
+        messageLog?.add(
             line(message, status, id: "", digest: 0, size: 0, latency: 0, recipients: 0, reply: reply))
     }
 

@@ -82,9 +82,9 @@ final class SendSession: BufferedSocket {
                 break
             }
             if line.count > 3, line[3] == 0x2d {
-                noteExtension(line)
+                recordExtension(line)
             } else {
-                noteExtension(line)
+                recordExtension(line)
                 answered(code, line)
             }
         }
@@ -119,9 +119,9 @@ final class SendSession: BufferedSocket {
             isReady = true
         case .reset: break
         case .mail:
-            if !isPositive { noteRejection(code, line) }
+            if !isPositive { recordRejection(code, line) }
         case .recipient:
-            if isPositive { opening?.acceptedRecipients += 1 } else { noteRejection(code, line) }
+            if isPositive { opening?.acceptedRecipients += 1 } else { recordRejection(code, line) }
         case .data: dataAnswered(code, line)
         case .dot: dotAnswered(code, line)
         case .quit:
@@ -136,7 +136,7 @@ final class SendSession: BufferedSocket {
         takeNext()
     }
 
-    private func noteRejection(_ code: Int, _ line: UnsafeRawBufferPointer) {
+    private func recordRejection(_ code: Int, _ line: UnsafeRawBufferPointer) {
         if opening?.rejection == nil { opening?.rejection = (code, SendSession.text(line)) }
     }
 
@@ -190,7 +190,7 @@ final class SendSession: BufferedSocket {
 
     func giveUpWaiting() { abandon("timed out waiting for a reply") }
 
-    private func noteExtension(_ line: UnsafeRawBufferPointer) {
+    private func recordExtension(_ line: UnsafeRawBufferPointer) {
         guard awaited.first == .ehlo, line.count >= 14 else { return }
         if SendSession.text(line).dropFirst(4).uppercased() == "PIPELINING" {
             pipelines = run.options.pipelining != .off

@@ -9,7 +9,7 @@ final class SinkRun {
     var statistics = SinkStatistics()
     /// The complete reply to EHLO.
     let extensions: [UInt8]
-    private let book: MessageLog?
+    private let messageLog: MessageLog?
     private let keepDirectory: String?
     private let limit: Int?
     private var listener: SinkListener?
@@ -23,7 +23,7 @@ final class SinkRun {
     ) {
         self.replies = replies
         self.delay = delay
-        self.book = book
+        self.messageLog = book
         self.keepDirectory = keepDirectory
         self.limit = limit
         let lines = ["sink.invalid"] + extensions
@@ -50,15 +50,15 @@ final class SinkRun {
         statistics.record(content, recipients: count, at: wall)
         // First, so that every row of the book has its file.
         if let keepDirectory { keep(content, in: keepDirectory) }
-        if let book {
+        if let book = messageLog {
             let number = String(decoding: content.number, as: UTF8.self)
             let addresses = singleLineField(String(decoding: recipients, as: UTF8.self))
-            book.add(
+            messageLog.add(
                 "\(singleLineField(number)),\(fixedPoint(Double(wall) / 1e9, 6)),"
                     + "\(singleLineField(String(decoding: sender, as: UTF8.self))),\(addresses),"
                     + "\(String(content.checksum.value, radix: 16)),\(content.size),\(connection)\n")
             // Before the reply, so that the file has every message that a client knows to be delivered.
-            book.flush()
+            messageLog.flush()
         }
         if let limit, statistics.arrived >= limit {
             // Stop at the end of this turn, after the reply has been sent.

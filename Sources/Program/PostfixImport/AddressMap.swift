@@ -73,7 +73,8 @@ extension Converter {
                 if let pattern = addressPattern(entry, isNarrowed: isNarrowed) { add(pattern, rank: 0) }
             } else if entry.key.contains(where: "*?/".contains) || entry.key.hasSuffix("@") || entry.key.hasPrefix("!")
             {
-                note(entry.origin, "not converted: this type of table has no patterns, so Postfix never matches it")
+                addDifference(
+                    entry.origin, "not converted: this type of table has no patterns, so Postfix never matches it")
             } else if entry.key.hasPrefix(bytes: "@") {
                 add("*" + entry.key, rank: 2)
             } else if entry.key.contains(bytes: "@") || entry.key == "<>" {
@@ -81,7 +82,8 @@ extension Converter {
             } else if parameter == "virtual_alias_maps", entry.key.contains(bytes: "."),
                 !entry.value.contains(bytes: "@")
             {
-                note(entry.origin, "not converted: Baton does not reject the unknown users of a virtual alias domain")
+                addDifference(
+                    entry.origin, "not converted: Baton does not reject the unknown users of a virtual alias domain")
             } else {
                 for domain in ([origin] + localDomains).unique { add("\(entry.key)@\(domain)", rank: 1) }
             }
@@ -92,14 +94,16 @@ extension Converter {
     func addressPattern(_ entry: LookupTable.Entry, isNarrowed: Bool) -> String? {
         if entry.key == "*" || entry.key == "*@*" { return "*" }
         guard var (local, domain) = entry.key.split(atLast: "@"), !local.isEmpty, !domain.isEmpty else {
-            note(entry.origin, "not converted: the expression needs an @ between the local part and the domain")
+            addDifference(
+                entry.origin, "not converted: the expression needs an @ between the local part and the domain")
             return nil
         }
         guard isNarrowed else { return entry.key }
         if local != "*" { local = local.removing(prefix: "*") ?? local }
         if domain != "*" { domain = domain.removing(suffix: "*") ?? domain }
         if "\(local)@\(domain)" != entry.key {
-            note(entry.origin, "converted as \(local)@\(domain), although the expression also matches longer addresses")
+            addDifference(
+                entry.origin, "converted as \(local)@\(domain), although the expression also matches longer addresses")
         }
         return "\(local)@\(domain)"
     }

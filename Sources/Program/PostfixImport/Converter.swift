@@ -14,7 +14,7 @@ final class Converter {
     var rejectedSenders: [[String]] = []
     var tables: [String: LookupTable] = [:]
     private(set) var differences: [String] = []
-    private var noted: Set<String> = []
+    private var reported: Set<String> = []
     /// The settings that the conversion has read, prefixed with `SERVICE/TYPE/` if master.cf overrides them.
     private let used = Parameters.Usage()
 
@@ -29,7 +29,8 @@ final class Converter {
         try rejectAttachedOptions()
         for warning in warnings.lines {
             // Omit the text after `=`, which may be a password.
-            note("postconf", String((warning.removing(prefix: "postconf: warning: ") ?? warning).prefix { $0 != "=" }))
+            addDifference(
+                "postconf", String((warning.removing(prefix: "postconf: warning: ") ?? warning).prefix { $0 != "=" }))
         }
     }
 
@@ -49,8 +50,8 @@ final class Converter {
     private let explicit: [(name: String, value: String)]
     private let defaults: [String: String]
 
-    func note(_ subject: String, _ text: String) {
-        if noted.insert("\(subject): \(text)").inserted { differences.append("\(subject): \(text)") }
+    func addDifference(_ subject: String, _ text: String) {
+        if reported.insert("\(subject): \(text)").inserted { differences.append("\(subject): \(text)") }
     }
 
     func isExplicit(_ name: String) -> Bool { explicit.contains { $0.name == name } }
@@ -70,7 +71,7 @@ final class Converter {
             let text = String(decoding: try postfix.read(value), as: UTF8.self)
             if let name = text.words.first { return name.lowercased() }
         } catch {
-            note("myorigin", "\(error.text); myhostname is used instead")
+            addDifference("myorigin", "\(error.text); myhostname is used instead")
         }
         return main["myhostname"].lowercased()
     }()
@@ -86,7 +87,7 @@ final class Converter {
             do throws(ImportFailure) {
                 if word.hasPrefix(bytes: "/") { return try words(inFile: word) }
             } catch {
-                note(parameter, error.text)
+                addDifference(parameter, error.text)
             }
             return word.starts(with: /[a-z]+:/) ? table(named: word, in: parameter).entries.map(\.key) : [word]
         }
@@ -94,7 +95,7 @@ final class Converter {
         return items.compactMap { item in
             if item.hasPrefix(bytes: "!") { followsExclusion = true }
             if !followsExclusion, !item.contains(where: "/:[*".contains) { return item.lowercased() }
-            note("\(parameter) \(item)", "not converted: only plain domain names before the first ! are")
+            addDifference("\(parameter) \(item)", "not converted: only plain domain names before the first ! are")
             return nil
         }.unique
     }
@@ -127,7 +128,9 @@ final class Converter {
 
     func number(_ name: String, of parameters: Parameters? = nil) -> Int? {
         let text = (parameters ?? main)[name]
-        if Int(text) == nil, !text.isEmpty { note("\(name) = \(text)", "not converted: expected a whole number") }
+        if Int(text) == nil, !text.isEmpty {
+            addDifference("\(name) = \(text)", "not converted: expected a whole number")
+        }
         return Int(text)
     }
 
@@ -138,13 +141,13 @@ final class Converter {
         let text = main[name]
         let size = text.last.flatMap { ["s": 1, "m": 60, "h": 3600, "d": 86400, "w": 604_800][$0] }
         if let count = UInt32(text.dropLast(size == nil ? 0 : 1)) { return Int(count) * (size ?? unit) }
-        if !text.isEmpty { note("\(name) = \(text)", "not converted: expected a time such as 5d") }
+        if !text.isEmpty { addDifference("\(name) = \(text)", "not converted: expected a time such as 5d") }
         return nil
     }
 
     func clamped(_ value: Int, to range: ClosedRange<Int>, _ name: String, unit: String = "") -> Int {
         let result = min(max(value, range.lowerBound), range.upperBound)
-        if result != value { note(name, "\(value)\(unit) is outside Baton's range; \(result)\(unit) is used") }
+        if result != value { addDifference(name, "\(value)\(unit) is outside Baton's range; \(result)\(unit) is used") }
         return result
     }
 
@@ -170,7 +173,7 @@ final class Converter {
                 let shown = name.contains(bytes: "password") ? label : "\(label) = \(value)"
                 let isOverridden = used.names.contains { $0 != label && $0.hasSuffix("/" + name) }
                 let advice = isOverridden ? "master.cf overrides it" : KnownParameters.advice[name]
-                note(shown, "not converted" + (advice.map { "; \($0)" } ?? ""))
+                addDifference(shown, "not converted" + (advice.map { "; \($0)" } ?? ""))
             }
         }
         return ignored

@@ -19,21 +19,21 @@ struct HeaderChecks {
             var (removed, changes) = ([String](), [[Setting]]())
             for (index, entry) in entries.enumerated() where !["DUNNO", "OK"].contains(entry.action) {
                 if !entry.isPattern || !["IGNORE", "STRIP", "PREPEND", "REPLACE"].contains(entry.action) {
-                    converter.note(
+                    converter.addDifference(
                         entry.origin, "not converted: only patterns with IGNORE, STRIP, PREPEND or REPLACE are")
                 } else if entries[..<index].contains(where: entry.competes) {
-                    converter.note(entry.origin, "not converted: an earlier line matches the same fields")
+                    converter.addDifference(entry.origin, "not converted: an earlier line matches the same fields")
                 } else if entry.removes, !entry.field.value.isEmpty, Configuration.Rewrite.canRemove(entry.field.name) {
                     removed.append(entry.key.removing(suffix: ":*") ?? entry.key)
                     if entry.field.name.contains(bytes: "received"), Glob(entry.field.name).matches("received".utf8) {
                         hidesClient = true
-                        converter.note(
+                        converter.addDifference(
                             entry.origin, "Baton keeps its own Received field, without the client (smtp.hideClient)")
                     }
                 } else if let change = change(entry) {
                     changes.append(change)
                 } else {
-                    converter.note(
+                    converter.addDifference(
                         entry.origin, "not converted: see the rewrite section for what Baton can change in a header")
                 }
             }
@@ -58,7 +58,7 @@ struct HeaderChecks {
         }
         if match.value == "*", Self.usualFields.contains(match.name) {
             if match.name != "from" {
-                converter.note(entry.origin, "now also applies to mail without a \(match.name) field")
+                converter.addDifference(entry.origin, "now also applies to mail without a \(match.name) field")
             }
             return [change]
         }
@@ -66,7 +66,7 @@ struct HeaderChecks {
         guard match.name == "from", sender.contains(bytes: "@"), AddressPatterns.pattern(sender) != nil else {
             return nil
         }
-        converter.note(entry.origin, "now matches the envelope sender instead of From")
+        converter.addDifference(entry.origin, "now matches the envelope sender instead of From")
         return [.init("sender", sender), change]
     }
 }

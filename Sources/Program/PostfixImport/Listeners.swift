@@ -32,13 +32,13 @@ extension Converter {
         let isClosed = listeners.isEmpty
         if isClosed {
             listeners = [.object([.init("address", "127.0.0.1:2525")])]
-            note("master.cf", "no SMTP server was converted; Baton listens on 127.0.0.1:2525")
+            addDifference("master.cf", "no SMTP server was converted; Baton listens on 127.0.0.1:2525")
         }
         // Postfix's sendmail command needs no listener. Baton's submits to this one.
         let hasPort = candidates.flatMap(\.addresses).contains { $0.hasSuffix(":2525") }
         let local = NetworkSet(["127.0.0.1"].compactMap { AddressRange($0) })
         if hasPort || !local.subtracting(trusted).isEmpty || isClosed && relayFrom == nil {
-            note(
+            addDifference(
                 "sendmail",
                 "local programs need a listener that relays for them: name it as server in /etc/baton-sendmail.conf")
         } else {
@@ -50,7 +50,7 @@ extension Converter {
         ]
         if main.isOn("append_at_myorigin") { members.append(.init("domain", origin)) }
         if main.isOn("append_dot_mydomain") {
-            note("append_dot_mydomain = yes", "not converted: domains without a dot stay as they are")
+            addDifference("append_dot_mydomain = yes", "not converted: domains without a dot stay as they are")
         }
         if files["smtp.key"] != nil {
             members += [.init("certificateFile", "smtp.pem"), .init("privateKeyFile", "smtp.key")]
@@ -78,9 +78,10 @@ extension Converter {
         for (index, listener) in listeners.enumerated() where !listener.access.limitedClients.isEmpty {
             if isPossible {
                 (listeners[index].clients, allowedRecipients) = (listener.access.limitedClients, domains)
-                note("relay_domains", "recipients.allow also applies to alias targets, bounces and local programs")
+                addDifference(
+                    "relay_domains", "recipients.allow also applies to alias targets, bounces and local programs")
             } else {
-                note(
+                addDifference(
                     listener.name,
                     "\(listener.access.limitedClients.summary) may no longer send to relay_domains here, because "
                         + "recipients.allow needs one list of domains for all clients")
@@ -98,14 +99,14 @@ extension Converter {
         let isForLogins = listener.hasLogins && own.isEmpty && !(isChosen && listener.access.isUncertain)
         let needsLogin = isForLogins || !gained.isEmpty && !isChosen
         if needsLogin, !listener.hasLogins {
-            note(listener.name, "not converted: smtp.relayFrom would let \(gained.summary) relay through it")
+            addDifference(listener.name, "not converted: smtp.relayFrom would let \(gained.summary) relay through it")
             return nil
         }
         if !(needsLogin ? own : lost).isEmpty {
-            note(listener.name, "\((needsLogin ? own : lost).summary) may no longer relay without a login")
+            addDifference(listener.name, "\((needsLogin ? own : lost).summary) may no longer relay without a login")
         }
         guard listener.hasLogins else { return [] }
-        note(
+        addDifference(
             "smtpd_sasl_auth_enable",
             "the accounts were not converted; users from baton user add can log in from any address")
         let hasTLS = listener.settings.contains { $0.key == "tls" && $0.value != .text("optional") }
@@ -117,7 +118,7 @@ extension Converter {
     private func listener(_ service: Service, balancer: String?) throws(ImportFailure) -> Listener? {
         let name = "master.cf service \(service.name)"
         func skip(_ reason: String) -> Listener? {
-            note(name, "not converted: \(reason)")
+            addDifference(name, "not converted: \(reason)")
             return nil
         }
         if isDisabled(service) { return nil }
@@ -129,7 +130,7 @@ extension Converter {
             guard parameters["postscreen_access_list"] == "permit_mynetworks" else {
                 return skip("postscreen_access_list may reject clients")
             }
-            note(name, "the tests of postscreen were not converted")
+            addDifference(name, "the tests of postscreen were not converted")
             parameters = try self.parameters(of: server)
         } else if service.command != "smtpd" {
             return skip("it does not run smtpd")
@@ -149,7 +150,7 @@ extension Converter {
         let offersLogins = parameters.isOn("smtpd_sasl_auth_enable")
         let canLogIn = settings.contains { $0.key == "tls" } || !parameters.isOn("smtpd_tls_auth_only")
         if offersLogins, !(access.permitsLogins && canLogIn) {
-            note(name, "logins were not converted, because they do not permit relaying or lack TLS")
+            addDifference(name, "logins were not converted, because they do not permit relaying or lack TLS")
         }
         return Listener(
             name: name, addresses: hosts.map { $0.contains(bytes: ":") ? "[\($0)]:\(port)" : "\($0):\(port)" },
@@ -169,7 +170,8 @@ extension Converter {
             if interface == "all" { return ["0.0.0.0", "::"] }
             if interface == "loopback-only" || interface == "localhost" { return ["127.0.0.1", "::1"] }
             if IPAddress(interface.withoutBrackets) != nil { return [interface.withoutBrackets] }
-            note("\(service), interface \(interface)", "not converted: add a listener with its numeric address")
+            addDifference(
+                "\(service), interface \(interface)", "not converted: add a listener with its numeric address")
             return []
         }.unique.filter { address in
             let isIPv6 = address.contains(bytes: ":")
@@ -184,7 +186,7 @@ extension Converter {
         guard level != "none" || isImplicit else { return [] }
         let mode = isImplicit ? "implicit" : level == "may" ? "optional" : "required"
         guard copyCertificate(of: "smtpd", parameters, to: "smtp") else {
-            if mode == "optional" { note(service, "STARTTLS is not offered, because there is no certificate") }
+            if mode == "optional" { addDifference(service, "STARTTLS is not offered, because there is no certificate") }
             return mode == "optional" ? [] : nil
         }
         guard mode != "optional", parameters.isOn("smtpd_tls_req_ccert") else { return [.init("tls", mode)] }
@@ -203,20 +205,21 @@ extension Converter {
         if let first = chain.first {
             // The key comes first, followed by its certificates in the same file or the next.
             (key, certificate) = (first, chain.count == 2 ? chain[1] : first)
-            if chain.count > 2 { note("\(side)_tls_chain_files", "only the first file was converted") }
+            if chain.count > 2 { addDifference("\(side)_tls_chain_files", "only the first file was converted") }
         }
         guard !certificate.isEmpty, certificate != "none" else { return false }
         do {
             let copies = [name + ".pem": try postfix.read(certificate), name + ".key": try postfix.read(key)]
             if files[name + ".key"] == nil {
                 files.merge(copies) { $1 }
-                note(certificate, "copied to \(name).pem and \(name).key; when you renew it, copy it again and reload")
+                addDifference(
+                    certificate, "copied to \(name).pem and \(name).key; when you renew it, copy it again and reload")
             } else if files[name + ".pem"] != copies[name + ".pem"] {
-                note(certificate, "not converted: \(name).pem is used instead")
+                addDifference(certificate, "not converted: \(name).pem is used instead")
             }
             return true
         } catch {
-            note("\(side)_tls_cert_file", "not converted: \(error.text)")
+            addDifference("\(side)_tls_cert_file", "not converted: \(error.text)")
             return false
         }
     }

@@ -134,7 +134,7 @@ extension Converter {
         } catch {
             table = LookupTable(unreadable: name, error.text)
         }
-        for problem in table.problems { note(problem.origin, problem.text) }
+        for problem in table.problems { addDifference(problem.origin, problem.text) }
         tables["\(parameter) \(reference)"] = table
         return table
     }
@@ -174,14 +174,16 @@ extension Converter {
             compiled = LookupTable(listing: listing, name: name)
         } catch {
             let table = try readSource(source, name: name)
-            note(name, "the source file was converted, because the compiled table is unreadable (\(error.text))")
+            addDifference(
+                name, "the source file was converted, because the compiled table is unreadable (\(error.text))")
             return table
         }
         // Warns if the source file has uncompiled changes. An unreadable source file leaves nothing to compare.
         if let edited = try? readSource(source, name: name),
             !edited.entries.elementsEqual(compiled.entries, by: { ($0.key, $0.value) == ($1.key, $1.value) })
         {
-            note(name, "the compiled table was converted; its source file has changes that postmap has not compiled")
+            addDifference(
+                name, "the compiled table was converted; its source file has changes that postmap has not compiled")
         }
         return compiled
     }
@@ -197,7 +199,7 @@ extension Converter {
         }
         for warning in warnings.lines where warning.contains(bytes: postfix.locate(path) + ",") {
             // Omit the quoted part of the warning: it is the table's line, which may hold a password.
-            note(name, String((warning.split(atFirst: ",")?.after ?? "").prefix { $0 != "\"" }).trimmed)
+            addDifference(name, String((warning.split(atFirst: ",")?.after ?? "").prefix { $0 != "\"" }).trimmed)
         }
         return LookupTable(listing: listing, name: name)
     }

@@ -29,7 +29,7 @@ struct OpenDKIM {
         for name in names where converter.main.peek(name).words.allSatisfy({ $0.hasSuffix(socket) }) {
             converter.main.cover(name, "milter_default_action", "milter_protocol")
         }
-        converter.note(
+        converter.addDifference(
             path, "only keys are converted; Baton signs for all clients that may relay, and verifies nothing")
     }
 
@@ -56,7 +56,7 @@ struct OpenDKIM {
                 return key.isEmpty ? nil : (key.lowercased(), String(text.dropFirst(key.count)).trimmed)
             }
         } catch {
-            converter.note("OpenDKIM's \(name)", "not converted: \(error.text)")
+            converter.addDifference("OpenDKIM's \(name)", "not converted: \(error.text)")
             return []
         }
     }
@@ -82,7 +82,7 @@ struct OpenDKIM {
             let name = value.prefix { $0 != ":" }.lowercased()
             let parts = keys[name == "%" ? pattern.domainPart : name]?.split(bytes: ":").map(\.trimmed) ?? []
             guard parts.count == 3 else {
-                converter.note(
+                converter.addDifference(
                     "OpenDKIM's key for \(pattern)", "not converted: KeyTable has no DOMAIN:SELECTOR:KEY for it")
                 return nil
             }
@@ -94,7 +94,7 @@ struct OpenDKIM {
     func keys() -> [JSON] {
         var converted: [(key: Key, file: String, signsSubdomains: Bool)] = []
         for (pattern, key) in signers() {
-            func note(_ text: String) { converter.note("OpenDKIM's key for \(pattern)", text) }
+            func note(_ text: String) { converter.addDifference("OpenDKIM's key for \(pattern)", text) }
             let isOwn = Glob(pattern).matches("*@\(key.domain)".utf8)
             let isBelow = pattern.hasSuffix("." + key.domain) || Glob(pattern).matches("*@*.\(key.domain)".utf8)
             do throws(ImportFailure) {
@@ -122,7 +122,7 @@ struct OpenDKIM {
                 note("not converted: \(error.text)")
             }
         }
-        if converted.isEmpty { converter.note("OpenDKIM", "no key was converted, so mail is not signed") }
+        if converted.isEmpty { converter.addDifference("OpenDKIM", "no key was converted, so mail is not signed") }
         let omitted = rows(settings["omitheaders"], of: "OmitHeaders").map { $0.key.removing(prefix: "+") ?? $0.key }
             .filter(SignedFields.names.dropFirst().contains)
         return converted.map { key, file, signsSubdomains in

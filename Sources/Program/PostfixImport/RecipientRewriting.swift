@@ -25,25 +25,26 @@ struct RecipientRewriting {
     private mutating func readLocalAliases() {
         let (references, domains) = (converter.main["alias_maps"].words, converter.localDomains)
         guard !domains.isEmpty else { return }
-        converter.note(
+        converter.addDifference(
             "mydestination = \(domains.joined(separator: ", "))",
             "Baton has no mailboxes: mail to these domains is relayed, and accepted only from clients that may relay")
         for reference in references where reference != "nis:mail.aliases" || converter.isExplicit("alias_maps") {
             let name = "alias_maps \(reference)"
             guard let (type, path) = reference.split(atFirst: ":"), Converter.indexedTypes.contains(type) else {
-                converter.note(name, "not converted: Baton cannot read tables of this type")
+                converter.addDifference(name, "not converted: Baton cannot read tables of this type")
                 continue
             }
             do {
                 let (targets, problems) = try converter.postfix.aliases(in: path, domain: converter.origin)
                 localAliases.merge(targets) { first, _ in first }
-                for problem in problems { converter.note(name, problem) }
+                for problem in problems { converter.addDifference(name, problem) }
             } catch {
-                converter.note(name, "not converted: \(error.text)")
+                converter.addDifference(name, "not converted: \(error.text)")
             }
         }
         if !localAliases.isEmpty, !domains.contains(converter.origin) {
-            converter.note("alias_maps", "a target without a domain is looked up again, although myorigin is not local")
+            converter.addDifference(
+                "alias_maps", "a target without a domain is looked up again, although myorigin is not local")
         }
     }
 
@@ -57,14 +58,14 @@ struct RecipientRewriting {
         let exceptions = policy.redirect == nil ? [] : aliases.flatMap(\.targets).map { $0.removing(prefix: "@") ?? $0 }
         let allowed = (converter.allowedRecipients ?? transports.allowedRecipients ?? exceptions).unique
         if converter.allowedRecipients != nil, transports.allowedRecipients != nil {
-            converter.note("transport_maps", "the recipients that it rejects or discards were not converted")
+            converter.addDifference("transport_maps", "the recipients that it rejects or discards were not converted")
         }
         policy.allowed = allowed.map(Glob.init)
         for alias in aliases { policy.aliases[address(alias.name)] = alias.targets.map(address) }
         aliases.removeAll { alias in
             let isLoop = (try? policy.aliases.expand(address(alias.name).completed(by: address("*".sample)))) == nil
             if isLoop {
-                converter.note(
+                converter.addDifference(
                     "the recipient \(alias.name)", "not converted: as an alias it would loop, or be too large")
                 policy.aliases[address(alias.name)] = nil
             }
@@ -91,13 +92,14 @@ struct RecipientRewriting {
     private func alias(for pattern: String) -> (name: String, targets: [String])? {
         let name = pattern.hasPrefix(bytes: "*@") ? String(pattern.dropFirst()) : pattern
         guard let results = deliveries(of: pattern.sample) else {
-            converter.note("the recipient \(pattern)", "not converted: its aliases form a loop, or are too large")
+            converter.addDifference(
+                "the recipient \(pattern)", "not converted: its aliases form a loop, or are too large")
             return nil
         }
         let targets = results.compactMap { $0.asTarget(of: pattern) }
         guard !name.isWildcard, Address(addressOrDomain: name) != nil, targets.count == results.count, !targets.isEmpty
         else {
-            converter.note(
+            converter.addDifference(
                 "the recipient \(pattern)", "not converted: an alias and its targets must be addresses or @domain")
             return nil
         }
@@ -107,10 +109,13 @@ struct RecipientRewriting {
     private func catchAll() -> Address? {
         let results = deliveries(of: "*".sample) ?? []
         guard let first = results.first?.asTarget(of: "*"), !first.hasPrefix(bytes: "@") else {
-            converter.note("the recipient *", "not converted: mail now goes to the recipients that clients name")
+            converter.addDifference(
+                "the recipient *", "not converted: mail now goes to the recipients that clients name")
             return nil
         }
-        if results.count > 1 { converter.note("the recipient *", "recipients.redirect has only the first address") }
+        if results.count > 1 {
+            converter.addDifference("the recipient *", "recipients.redirect has only the first address")
+        }
         return address(first)
     }
 
@@ -122,7 +127,7 @@ struct RecipientRewriting {
                 Set(actual.map(\.lookupKey)) != Set(expected.map { address($0).lookupKey })
             else { continue }
             let (was, now) = (expected.joined(separator: ", "), actual.map(\.description).joined(separator: ", "))
-            converter.note(
+            converter.addDifference(
                 "the recipient \(pattern)", "goes to \(now) instead of \(was)".replacing(bytes: .anything, with: "*"))
         }
     }
@@ -131,11 +136,11 @@ struct RecipientRewriting {
         let delimiter = converter.main["recipient_delimiter"]
         guard hasAliases, !delimiter.isEmpty else { return [] }
         guard delimiter.allSatisfy("+-=_.#~".contains) else {
-            converter.note("recipient_delimiter = \(delimiter)", "not converted")
+            converter.addDifference("recipient_delimiter = \(delimiter)", "not converted")
             return []
         }
         if !localAliases.isEmpty || !generic.rules.isEmpty {
-            converter.note(
+            converter.addDifference(
                 "recipient_delimiter = \(delimiter)",
                 "every alias passes an address extension on to its targets; in Postfix, only virtual aliases do")
         }
@@ -149,7 +154,7 @@ struct RecipientRewriting {
         guard (1...10).contains(addresses.count),
             addresses.allSatisfy({ Address(addressOrDomain: $0).map(policy.permits) == true })
         else {
-            converter.note(
+            converter.addDifference(
                 "always_bcc = \(value)", "not converted: expected up to 10 addresses that recipients.allow permits")
             return []
         }
@@ -187,7 +192,7 @@ struct RecipientRewriting {
         let result = converter.rewrite(recipient, by: generic)
         if result != recipient, !transports.routesAlike(recipient, result) {
             let name = recipient.replacing(bytes: .anything, with: "*")
-            converter.note(
+            converter.addDifference(
                 "smtp_generic_maps, recipient \(name)", "Baton routes by the new address, to another upstream")
         }
         return result

@@ -62,7 +62,7 @@ struct RelayAccess {
             clients.subtracting(limitedClients), named.intersection(clients).intersection(limitedClients)
         )
         if !clients.subtracting(named).isEmpty {
-            converter.note(
+            converter.addDifference(
                 "smtpd_relay_restrictions", "Postfix may relay for clients outside mynetworks; Baton does not")
         }
         clients = named.intersection(clients)
@@ -70,7 +70,7 @@ struct RelayAccess {
         for rule in unconvertedRules {
             let lost = named.intersection(rule.clients)
             let effect = ", so \(lost.summary) may not relay; if they should, name all networks with --relay-from"
-            converter.note(rule.subject, "not converted" + (lost.isEmpty ? "" : effect))
+            converter.addDifference(rule.subject, "not converted" + (lost.isEmpty ? "" : effect))
         }
     }
 
@@ -100,7 +100,7 @@ struct RelayAccess {
                 if permits { return permitted.union(undecided) }
             case _
             where isWarning || word.hasPrefix(bytes: "permit_") || Self.formalChecks.contains { $0.matches(word.utf8) }:
-                converter.note(subject, "not converted")
+                converter.addDifference(subject, "not converted")
             case _ where Self.rejections.contains(word): return permitted
             case "check_client_access":
                 if checkClients(converter.table(named: argument, in: name), &permitted, &undecided) { continue }
@@ -114,14 +114,15 @@ struct RelayAccess {
                     return permitted.union(undecided)
                 }
                 if table.isComplete, table.entries.allSatisfy({ ["OK", "DUNNO"].contains($0.action) }) {
-                    converter.note(subject, "not converted: its entries no longer permit anything")
+                    converter.addDifference(subject, "not converted: its entries no longer permit anything")
                     continue
                 }
                 let isReached = concernsClients || concernsLogins && parameters.isOn("smtpd_sasl_auth_enable")
                 if word == "check_sender_access", isReached, rest.first?.lowercased() != "reject",
                     converter.rejectSenders(in: table)
                 {
-                    converter.note(subject, "smtp.rejectSenders applies to all clients, but not to the null sender")
+                    converter.addDifference(
+                        subject, "smtp.rejectSenders applies to all clients, but not to the null sender")
                     continue
                 }
                 fallthrough
@@ -145,16 +146,16 @@ struct RelayAccess {
             if entry.isNetwork, let clients = NetworkSet(network: entry.key) {
                 rules.append((clients, entry, 0))
             } else if entry.key.contains(bytes: "/") {
-                converter.note(entry.origin, "not converted: Postfix matches networks only in cidr tables")
+                converter.addDifference(entry.origin, "not converted: Postfix matches networks only in cidr tables")
             } else if let clients = NetworkSet(network: entry.key) {
                 rules.append((clients, entry, 0))
             } else if !entry.isPattern, let clients = NetworkSet(network: prefix) {
                 // Postfix looks up the whole address first, and then shorter and shorter prefixes of its octets.
                 rules.append((clients, entry, 4 - octets.count))
             } else if entry.action == "OK" {
-                converter.note(entry.origin, "not converted: Baton identifies clients by address")
+                converter.addDifference(entry.origin, "not converted: Baton identifies clients by address")
             } else {
-                converter.note(entry.origin, "not converted: it may reject clients, but is not an address")
+                converter.addDifference(entry.origin, "not converted: it may reject clients, but is not an address")
                 isComplete = false
             }
         }
@@ -195,7 +196,8 @@ struct RelayAccess {
             if isDomainName(entry.key), IPAddress(entry.key) == nil {
                 return [entry.key] + (converter.matchesSubdomains("smtpd_access_maps") ? ["*." + entry.key] : [])
             }
-            converter.note(entry.origin, "not converted to \(isSender ? "smtp.senderDomains" : "recipients.allow")")
+            converter.addDifference(
+                entry.origin, "not converted to \(isSender ? "smtp.senderDomains" : "recipients.allow")")
             return []
         }
         // Baton has one sender list and one recipient list for all listeners, so a second, different table cannot be converted.
@@ -203,11 +205,12 @@ struct RelayAccess {
         guard !patterns.isEmpty, earlier == nil || earlier == patterns else { return false }
         if isSender {
             converter.senderDomains = patterns
-            converter.note(
+            converter.addDifference(
                 "check_sender_access", "smtp.senderDomains applies to all clients, and accepts the null sender")
         } else {
             converter.allowedRecipients = patterns
-            converter.note("check_recipient_access", "recipients.allow also applies to alias targets and bounces")
+            converter.addDifference(
+                "check_recipient_access", "recipients.allow also applies to alias targets and bounces")
         }
         return true
     }
@@ -244,7 +247,7 @@ extension Converter {
                         let words = try words(inFile: pattern)
                         guard depth < 4, read(words, isExcluded: isExcluded, depth: depth + 1) else { return false }
                     } catch {
-                        note("mynetworks \(item)", "not converted: \(error.text)")
+                        addDifference("mynetworks \(item)", "not converted: \(error.text)")
                         return false
                     }
                 } else if pattern.contains(bytes: ":"), !pattern.hasPrefix(bytes: "[") {
@@ -255,12 +258,13 @@ extension Converter {
                         {
                             add(clients, isExcluded: isExcluded)
                         } else {
-                            note(entry.origin, "not converted: expected a single address")
+                            addDifference(entry.origin, "not converted: expected a single address")
                             isKnown = false
                         }
                     }
                 } else {
-                    note("mynetworks \(item)", "not converted: expected an address, or a network without host bits")
+                    addDifference(
+                        "mynetworks \(item)", "not converted: expected an address, or a network without host bits")
                     // Postfix fails at a malformed network, and so never reaches the items after it.
                     if !isDomainName(pattern.removing(prefix: ".") ?? pattern) { return false }
                     isKnown = false
@@ -270,7 +274,7 @@ extension Converter {
             return true
         }
         if !read(parameters["mynetworks"].words, isExcluded: false, depth: 0) {
-            note("mynetworks", "the items after one that could not be converted were left out")
+            addDifference("mynetworks", "the items after one that could not be converted were left out")
         }
         parameters.cover("mynetworks_style")
         let derived = networks.subtracting(.loopback)
@@ -279,12 +283,12 @@ extension Converter {
             return networks
         }
         if postfix.belongsToThisMachine {
-            note(
+            addDifference(
                 "mynetworks_style",
                 "smtp.relayFrom has \(derived.summary), and does not follow changes of the interfaces")
             return networks
         }
-        note(
+        addDifference(
             "mynetworks_style",
             "only loopback may relay, because this directory may come from another machine; name the networks with "
                 + "--relay-from")

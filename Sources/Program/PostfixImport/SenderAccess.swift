@@ -10,12 +10,14 @@ extension Converter {
             guard isException || entry.key != "<>" && (entry.isRejection || entry.action == "DISCARD"),
                 let patterns = senderPatterns(entry)
             else {
-                note(entry.origin, "not converted: smtp.rejectSenders cannot express it")
+                addDifference(entry.origin, "not converted: smtp.rejectSenders cannot express it")
                 return false
             }
-            if patterns.isEmpty, !isException { note(entry.origin, "not converted: Postfix never matches this key") }
+            if patterns.isEmpty, !isException {
+                addDifference(entry.origin, "not converted: Postfix never matches this key")
+            }
             if !isException, entry.action != "REJECT", !entry.action.hasPrefix("5") {
-                note(entry.origin, "\(entry.action) becomes a permanent rejection")
+                addDifference(entry.origin, "\(entry.action) becomes a permanent rejection")
             }
             ranked += patterns.map { ($0.rank, (isException ? "!" : "") + $0.pattern) }
         }

@@ -24,7 +24,8 @@ struct SenderRewriting {
             let localAuthor = converter.rewrite(converter.canonical(pattern.sample, by: headerMaps), by: generic)
             let remoteAuthor = converter.rewrite(pattern.sample, by: generic)
             guard let sender = sent.asTarget(of: pattern) else {
-                converter.note("the sender \(pattern)", "not converted: its replacement is not an address or @domain")
+                converter.addDifference(
+                    "the sender \(pattern)", "not converted: its replacement is not an address or @domain")
                 continue
             }
             func add(author: String, client: [Setting] = []) {
@@ -42,10 +43,10 @@ struct SenderRewriting {
             add(author: rewritesAllHeaders ? localAuthor : remoteAuthor)
         }
         guard !patterns.isEmpty else { return }
-        converter.note(
+        converter.addDifference(
             "address rewriting",
             "Baton rewrites From only together with the envelope sender, and no other header field")
-        if patterns.contains(where: { !$0.localPart.isWildcard }) { converter.noteSenderExtensions() }
+        if patterns.contains(where: { !$0.localPart.isWildcard }) { converter.reportSenderExtensions() }
     }
 }
 
@@ -67,10 +68,10 @@ extension Converter {
         return maps
     }
 
-    func noteSenderExtensions() {
+    func reportSenderExtensions() {
         let delimiter = main["recipient_delimiter"]
         guard let first = delimiter.first else { return }
-        note(
+        addDifference(
             "recipient_delimiter = \(delimiter)", "rules and routes for the sender NAME@ do not match NAME\(first)TAG@")
     }
 }

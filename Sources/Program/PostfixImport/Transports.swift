@@ -29,7 +29,7 @@ final class Transports {
             domains.flatMap { converter.patterns(ofDomain: $0, feature: "relay_domains") }
                 .map { .init(pattern: $0, value: "", origin: "relay_domains") })
         if !domains.isEmpty {
-            converter.note(
+            converter.addDifference(
                 "relay_domains", "only clients that may relay can send to \(domains.joined(separator: ", "))")
         }
         senderTransports = converter.addressMap("sender_dependent_default_transport_maps")
@@ -119,7 +119,7 @@ final class Transports {
         let rules = (transportMap.rules + relayDomains.rules).filter { rule in
             if rule.pattern == "*" { return false }
             if rule.pattern.isDomainPattern { return true }
-            converter.note(rule.origin, "not converted to a route: routes match whole recipient domains")
+            converter.addDifference(rule.origin, "not converted to a route: routes match whole recipient domains")
             return false
         }
         let patterns = rules.map(\.pattern).unique
@@ -136,11 +136,12 @@ final class Transports {
             .unique.filter { pattern in
                 if !pattern.isWildcard || pattern.isDomainPattern { return true }
                 if pattern != "*" {
-                    converter.note("the sender \(pattern)", "not converted to a route: expected an address or a domain")
+                    converter.addDifference(
+                        "the sender \(pattern)", "not converted to a route: expected an address or a domain")
                 }
                 return false
             }
-        if patterns.contains(where: { !$0.isWildcard }) { converter.noteSenderExtensions() }
+        if patterns.contains(where: { !$0.isWildcard }) { converter.reportSenderExtensions() }
         var classes = patterns.map { (pattern: $0, sample: $0.sample) }
         var samples = Dictionary(classes.map { ($0.pattern, $0.sample) }) { first, _ in first }
         for (source, before, after) in renamed where !patterns.isEmpty {
@@ -152,10 +153,11 @@ final class Transports {
             if known == nil, !pattern.isWildcard || pattern.isDomainPattern {
                 classes.append((pattern, before))
                 samples[pattern] = before
-                converter.note(
+                converter.addDifference(
                     "smtp_generic_maps, sender \(source)", "its route now applies to all mail from \(pattern)")
             } else {
-                converter.note("smtp_generic_maps, sender \(source)", "it now takes the route and login of \(pattern)")
+                converter.addDifference(
+                    "smtp_generic_maps, sender \(source)", "it now takes the route and login of \(pattern)")
             }
         }
         func width(_ pattern: String) -> Int {
@@ -189,7 +191,7 @@ final class Transports {
         }
         let origin = transportMap.rule(for: recipient)?.origin ?? senderTransports.rule(for: sender)?.origin
         let isRejected = recipient == "*".sample && sender == "*".sample && allowedRecipients != nil
-        converter.note(
+        converter.addDifference(
             origin ?? "default_transport or relay_transport",
             isRejected
                 ? "Baton rejects these recipients at once (recipients.allow), instead of using the transport \(hop.transport)"
@@ -232,7 +234,7 @@ extension Converter {
                 add(entry.key, rank: 0)
             } else {
                 let patterns = patterns(ofDomain: entry.key, feature: "transport_maps")
-                if patterns.isEmpty { note(entry.origin, "not converted: Postfix never matches this key") }
+                if patterns.isEmpty { addDifference(entry.origin, "not converted: Postfix never matches this key") }
                 for pattern in patterns { add(pattern, rank: pattern.domainPart.isWildcard ? 1000 - pattern.count : 1) }
             }
         }

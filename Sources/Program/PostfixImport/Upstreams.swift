@@ -48,7 +48,7 @@ final class Upstreams {
 
     func finish() -> [JSON] {
         for origin in isUsed.filter({ !$0.value }).keys.sorted() {
-            converter.note(origin, "not converted: no relay host uses this entry")
+            converter.addDifference(origin, "not converted: no relay host uses this entry")
         }
         return all.map { name, upstream in
             var members = [Setting("name", name)] + upstream.settings
@@ -88,7 +88,7 @@ final class Upstreams {
         _ = passwords(parameters).map { lookUp([], in: $0) }
         let mode = tlsMode(parameters.tlsLevel(of: "smtp"), for: "direct delivery")
         if mode != "off" {
-            converter.note("direct delivery", "Baton also honours the DANE and MTA-STS policies of recipients")
+            converter.addDifference("direct delivery", "Baton also honours the DANE and MTA-STS policies of recipients")
         }
         return Upstream(host: "direct", settings: settings + [.init("tls", mode)])
     }
@@ -105,7 +105,7 @@ final class Upstreams {
             throw ImportFailure("the next hop \(nexthop) is not valid: expected [HOST]:PORT")
         }
         if !written.hasPrefix(bytes: "["), !isNumeric {
-            converter.note(
+            converter.addDifference(
                 "next hop \(nexthop)", "Baton connects to \(host) itself; if that has MX records, list their hosts")
         }
         var upstream = Upstream(
@@ -127,7 +127,7 @@ final class Upstreams {
                 login.append(.init("authenticationWithoutTls", .flag(true)))
             } else if mode == "off" || mode == "opportunistic" {
                 mode = "required"
-                converter.note("next hop \(nexthop)", "TLS is now required, to protect the password")
+                converter.addDifference("next hop \(nexthop)", "TLS is now required, to protect the password")
             }
         }
         upstream.settings.append(.init("tls", mode))
@@ -151,7 +151,8 @@ final class Upstreams {
         ]
         if let mode = modes[level] { return mode }
         let mode = level == "dane" ? "opportunistic" : "verify"
-        converter.note("TLS level \(level) for \(destination)", "converted to tls: \"\(mode)\"; see also publicKeyPins")
+        converter.addDifference(
+            "TLS level \(level) for \(destination)", "converted to tls: \"\(mode)\"; see also publicKeyPins")
         return mode
     }
 
@@ -165,13 +166,14 @@ final class Upstreams {
             if isVerified, match.contains(bytes: "."), isDomainName(match) {
                 name = match
             } else if let policy {
-                converter.note(policy.origin, "its attribute \(attribute) was not converted")
+                converter.addDifference(policy.origin, "its attribute \(attribute) was not converted")
             }
         }
         guard isVerified else { return [] }
-        if name == host { converter.note("next hop \(host)", "set serverName to the name in its certificate") }
+        if name == host { converter.addDifference("next hop \(host)", "set serverName to the name in its certificate") }
         if !["", "/etc/ssl/certs", "/etc/pki/tls/certs"].contains(directory) {
-            converter.note("smtp_tls_CApath = \(directory)", "not converted: put these certificates into one caFile")
+            converter.addDifference(
+                "smtp_tls_CApath = \(directory)", "not converted: put these certificates into one caFile")
         }
         return (name.map { [.init("serverName", $0.replacing(bytes: ":", with: "0"))] } ?? [])
             + (file.isEmpty ? [] : [.init("caFile", converter.postfix.locate(file))])
@@ -191,7 +193,7 @@ final class Upstreams {
             ? [sender, "@" + sender.domainPart] : []
         guard let entry = lookUp(senders + [host, nexthop], in: table) else { return nil }
         guard let (user, password) = entry.value.split(atFirst: ":"), !user.isEmpty, !password.isEmpty else {
-            converter.note(entry.origin, "not converted: expected USER:PASSWORD")
+            converter.addDifference(entry.origin, "not converted: expected USER:PASSWORD")
             return nil
         }
         guard !isOAuthToken(password, parameters) else {
@@ -229,7 +231,7 @@ final class Upstreams {
             if isDomainName(helo) {
                 members.append(.init("helo", helo))
             } else {
-                converter.note("smtp_helo_name = \(helo)", "not converted")
+                converter.addDifference("smtp_helo_name = \(helo)", "not converted")
             }
         }
         let addresses = sources.map(\.withoutBrackets).filter { !["", "0.0.0.0", "::"].contains($0) }
@@ -252,7 +254,7 @@ final class Upstreams {
         guard !isDirect,
             let (period, unit) = [(1, "s"), (60, "m"), (3600, "h"), (86400, "d")].first(where: { $0.0 >= delay })
         else {
-            converter.note(
+            converter.addDifference(
                 "\(name) = \(converter.main[name])", "not converted; see the upstream's rate and perProvider")
             return members
         }

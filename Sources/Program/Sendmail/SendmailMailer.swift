@@ -54,13 +54,13 @@ struct SendmailMailer {
         held.recipients = letter.recipients.map { settings.aliases.localName($0) ?? $0 }
         held.holdReason = reason
         do {
-            return CommandFailure("\(reason); \(Self.note(heldAs: try spool.add(held)))", code: EX_CONFIG)
+            return CommandFailure("\(reason); \(Self.holdNotice(heldAs: try spool.add(held)))", code: EX_CONFIG)
         } catch {
             return CommandFailure("\(reason); the message cannot be spooled: \(error.text)", code: EX_CONFIG)
         }
     }
 
-    private static func note(heldAs name: String) -> String {
+    private static func holdNotice(heldAs name: String) -> String {
         "the message is held; to resend it: sendmail -qI \(name)"
     }
 
@@ -70,7 +70,7 @@ struct SendmailMailer {
         for recipient in recipients {
             let expansion = settings.expand(recipient)
             outcome.waiting += expansion.addresses
-            outcome.notes += expansion.warnings.map { "\(recipient): \($0)" }
+            outcome.diagnostics += expansion.warnings.map { "\(recipient): \($0)" }
             if let failure = expansion.failure {
                 outcome.reject(settings.aliases.localName(recipient) ?? recipient, Reply(550, 5, 2, 4, failure))
             }
@@ -116,7 +116,7 @@ struct SendmailMailer {
         // Do not bounce a message that was already held, because its sender has been notified before.
         let isReturned = letter.holdReason == nil && bounce(letter, &outcome, arrival: arrival)
         if name == nil, !isReturned { name = try spool.add(rest) }
-        if let name { outcome.notes.append(Self.note(heldAs: name)) }
+        if let name { outcome.diagnostics.append(Self.holdNotice(heldAs: name)) }
     }
 
     /// Notifies the sender of the rejected recipients; false if that is unwanted or impossible.
@@ -147,7 +147,7 @@ struct SendmailMailer {
             _ = try spool.add(notice)
             return true
         } catch {
-            outcome.notes.append("the sender cannot be notified: \(error.text)")
+            outcome.diagnostics.append("the sender cannot be notified: \(error.text)")
             return false
         }
     }

@@ -21,7 +21,7 @@ struct SendmailOutcome {
     /// No server answered.
     var isUnreachable = false
     /// Lines for standard error.
-    var notes: [String] = []
+    var diagnostics: [String] = []
     private var hasMalformedAddress = false
 
     /// The recipients that were neither accepted nor spooled.
@@ -36,7 +36,7 @@ struct SendmailOutcome {
     mutating func reject(_ address: String, _ reply: Reply) {
         let rejection = Rejection(address: address, reply: reply)
         rejected.append(rejection)
-        notes.append(rejection.description)
+        diagnostics.append(rejection.description)
     }
 
     /// Drops duplicates and rejects malformed recipients, or all of them if the sender is malformed.

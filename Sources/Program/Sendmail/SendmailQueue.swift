@@ -40,7 +40,7 @@ extension SendmailMailer {
         letter.sender = options.sender.map(settings.qualified) ?? letter.sender
         var outcome = options.recipients.isEmpty ? pending(letter) : expand(options.recipients)
         deliver(letter, &outcome)
-        if !outcome.waiting.isEmpty { outcome.notes.append("stays in the spool: \(outcome.reason)") }
+        if !outcome.waiting.isEmpty { outcome.diagnostics.append("stays in the spool: \(outcome.reason)") }
         try finish(entry, letter, &outcome)
         return outcome.exitStatus
     }
@@ -75,7 +75,7 @@ extension SendmailMailer {
     private func finish(
         _ entry: SendmailSpool.Entry, _ letter: SendmailLetter, _ outcome: inout SendmailOutcome
     ) throws(CommandFailure) {
-        defer { for note in outcome.notes { SendmailCommand.warn("\(entry.name): \(note)") } }
+        defer { for note in outcome.diagnostics { SendmailCommand.warn("\(entry.name): \(note)") } }
         do {
             try settle(letter, &outcome, arrival: entry.arrival)
         } catch {

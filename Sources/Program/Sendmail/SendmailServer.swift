@@ -50,7 +50,7 @@ struct SendmailServer {
         do {
             let outcome = try mailer.submit(mailer.letter(text, options))
             guard outcome.exitStatus != 0 else { return Reply(250, 2, 0, 0, "Ok: queued") }
-            return Reply(554, 5, 0, 0, outcome.notes.suffix(2).map(printable).joined(separator: "\n"))
+            return Reply(554, 5, 0, 0, outcome.diagnostics.suffix(2).map(printable).joined(separator: "\n"))
         } catch {
             return Reply(451, 4, 3, 0, printable(error.text))
         }

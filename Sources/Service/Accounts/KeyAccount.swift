@@ -82,7 +82,7 @@ struct KeyAccount: Account, CampaignAPI {
             } else if found.silent.isEmpty {
                 return
             } else {
-                throw KeyAccount.incomplete(PeerAnswers.note(silent: found.silent))
+                throw KeyAccount.incomplete(PeerAnswers.errorSuffix(silent: found.silent))
             }
         }
         throw KeyAccount.incomplete()

@@ -7,9 +7,11 @@ internal import Store
 
 /// Makes every node give the same response to a request with an idempotency key.
 extension SendingBackend {
-    package func withClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value? {
-        guard let claim = await services.claims.claim(name, among: holders(of: name)?.homes) else { return nil }
-        defer { services.claims.release(claim) }
+    package func withRequestClaim<Value>(on name: String, _ work: (StoredResponse?) async -> Value) async -> Value? {
+        guard let claim = await services.requestClaims.claimRequest(name, among: holders(of: name)?.homes) else {
+            return nil
+        }
+        defer { services.requestClaims.release(claim) }
         return await work(claim.response)
     }
 

@@ -172,7 +172,7 @@ extension AdminAPI {
 
     private static let replication: Routes = [
         .bindRaw(Endpoints.compareHistory) { api, _, _ in
-            api.features.replicator.noteRestore()
+            api.features.replicator.invalidateComparisons()
             return .text("")
         },
         .bind(Endpoints.configurationRevision) { api, _ in try await api.configurationFiles().revision },

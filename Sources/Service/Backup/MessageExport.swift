@@ -14,7 +14,8 @@ extension NodeServices {
         let peers = await gather(
             Endpoints.storedMessage[id.description], from: isLocal ? [] : otherNodes(), timeout: PeerTimeout.listing)
         if let found = peers.responses.first { return found.answer }
-        throw ServiceError("no node can read the message \(id)\(PeerAnswers.note(silent: peers.silent))", .notFound)
+        throw ServiceError(
+            "no node can read the message \(id)\(PeerAnswers.errorSuffix(silent: peers.silent))", .notFound)
     }
 }
 

@@ -37,14 +37,14 @@ struct MessageRestore: Sendable {
                 return false
             }
         }
-        let notes = try await store.notes(messages.map(\.noteKey)).fromStore()
-        let open = messages.filter { notes[$0.noteKey] != MessageRestore.done }
-        let queued = try await queued(among: open.map(\.id) + open.compactMap { notes[$0.noteKey] })
+        let notes = try await store.progress(messages.map(\.progressKey)).fromStore()
+        let open = messages.filter { notes[$0.progressKey] != MessageRestore.done }
+        let queued = try await queued(among: open.map(\.id) + open.compactMap { notes[$0.progressKey] })
         var finished: [String: String] = [:]
         var missing: [BackupMessage] = []
         for message in open {
-            if notes[message.noteKey].map(queued.contains) == true {
-                finished[message.noteKey] = MessageRestore.done
+            if notes[message.progressKey].map(queued.contains) == true {
+                finished[message.progressKey] = MessageRestore.done
             } else if !queued.contains(message.id) {
                 missing.append(message)
             }
@@ -56,7 +56,8 @@ struct MessageRestore: Sendable {
             (message: $0, id: $1)
         }
         if !due.isEmpty {
-            try await store.note(Dictionary(uniqueKeysWithValues: due.map { ($0.message.noteKey, "\($0.id)") }))
+            try await store.recordProgress(
+                Dictionary(uniqueKeysWithValues: due.map { ($0.message.progressKey, "\($0.id)") }))
         }
         try await moveQuarantine(to: due)
         var delay: Reply?
@@ -70,9 +71,9 @@ struct MessageRestore: Sendable {
                 if reply.isTransient { delay = reply } else { answer.rejected[message.id] = "\(reply)" }
                 continue
             }
-            finished[message.noteKey] = MessageRestore.done
+            finished[message.progressKey] = MessageRestore.done
         }
-        if !finished.isEmpty { try await store.note(finished) }
+        if !finished.isEmpty { try await store.recordProgress(finished) }
         if let delay { throw ServiceError("the node cannot accept mail now: \(delay)", .unavailable) }
         return answer
     }
@@ -98,7 +99,7 @@ struct MessageRestore: Sendable {
         guard !ids.isEmpty else { return [] }
         let found = try await QueueService(services).listAll(.init(), ids: ids)
         guard found.silent.isEmpty else {
-            throw ServiceError("cannot check the queue\(PeerAnswers.note(silent: found.silent))", .unavailable)
+            throw ServiceError("cannot check the queue\(PeerAnswers.errorSuffix(silent: found.silent))", .unavailable)
         }
         return Set(found.messages.map(\.id))
     }
@@ -129,7 +130,7 @@ struct MessageRestore: Sendable {
 }
 
 extension BackupMessage {
-    fileprivate var noteKey: String { "message/\(id)" }
+    fileprivate var progressKey: String { "message/\(id)" }
 
     /// Marks a message as uncertain only if it was not held, so that `queue release --uncertain` leaves earlier holds in place.
     fileprivate func imported(as newID: MessageID, _ source: String) -> ImportedMessage {

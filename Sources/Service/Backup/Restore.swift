@@ -33,7 +33,7 @@ extension BackupService {
                 .conflict)
         }
         if asked.dryRun != true {
-            try await store.note([BackupStore.key(ofBackup: manifest.id): manifest.created])
+            try await store.recordProgress([BackupStore.key(ofBackup: manifest.id): manifest.created])
             await audit(.init(manifest.summary + (asked.merge == true ? ", merged" : "")))
         }
         return RestoreStart(dryRun: asked.dryRun == true, repeated: isRepeated)
@@ -107,9 +107,9 @@ extension BackupService {
         -> DoneAnswer
     {
         // The empty write waits until a majority has stored the restored pages.
-        try await restoreStore(of: manifest.id).note([:])
+        try await restoreStore(of: manifest.id).recordProgress([:])
         // Make `wait --for can-lose-one` wait until the other nodes have copied the restored history.
-        replicator.noteRestore()
+        replicator.invalidateComparisons()
         let compare = Endpoints.compareHistory.request()
         let silent = await services.askPeers(compare, timeout: PeerTimeout.listing).silent
         await audit(.init(manifest.summary, verb: "finished"))
@@ -184,10 +184,10 @@ extension BackupStore {
     fileprivate static func key(ofBackup id: String) -> String { "backup/\(id)" }
 
     fileprivate func hasBegun(_ backup: String) async throws(ServiceError) -> Bool {
-        try await !notes([BackupStore.key(ofBackup: backup)]).fromStore().isEmpty
+        try await !progress([BackupStore.key(ofBackup: backup)]).fromStore().isEmpty
     }
 
-    func note(_ notes: [String: String]) async throws(ServiceError) {
+    func recordProgress(_ notes: [String: String]) async throws(ServiceError) {
         guard try await write(notes: notes).fromStore() else { throw ServiceError.noMajority }
     }
 }

@@ -5,7 +5,7 @@ package import Store
 private let mark: UInt8 = 3
 
 /// Asks a peer to grant a name, or to release it.
-package struct ClaimMessage: Hashable, Sendable {
+package struct RequestClaimMessage: Hashable, Sendable {
     package static let releaseResponse = [mark]
 
     package let name: String
@@ -23,7 +23,7 @@ package struct ClaimMessage: Hashable, Sendable {
     }
 }
 
-extension ClaimMessage {
+extension RequestClaimMessage {
     /// Nil for any other kind of request.
     package init?(_ bytes: [UInt8]) {
         var reader = ByteReader(bytes)
@@ -35,7 +35,7 @@ extension ClaimMessage {
 }
 
 /// A peer's response to a request for a name.
-package struct ClaimVote: Hashable, Sendable {
+package struct RequestClaimVote: Hashable, Sendable {
     let isGranted: Bool
     /// The response that the peer has stored under the name.
     let stored: StoreEntry?

@@ -36,8 +36,8 @@ package struct RequestClaims: Sendable {
 
     package enum Action: Sendable {
         /// Send the message, then call `count` with the response, or with nil after `voteTimeout`.
-        case requestVote(ClaimMessage, from: ReplicaID)
-        case sendRelease(ClaimMessage, to: ReplicaID)
+        case requestVote(RequestClaimMessage, from: ReplicaID)
+        case sendRelease(RequestClaimMessage, to: ReplicaID)
         /// Call `acquire` again.
         case retry(Request, after: Duration)
         /// The claim is nil if the request did not get it in time.
@@ -59,7 +59,7 @@ package struct RequestClaims: Sendable {
     /// The votes in one attempt to acquire a claim.
     private struct Ballot {
         let request: Request
-        var claim: RequestClaim
+        var requestClaim: RequestClaim
         var missingGrants: Int
         var pendingVotes: Int
     }
@@ -81,33 +81,36 @@ package struct RequestClaims: Sendable {
 
     package mutating func acquire(_ request: Request, _ peers: some PeerLiveness, at now: Instant) -> [Action] {
         guard now < request.deadline else { return [.finish(request, nil)] }
-        let message = ClaimMessage(name: request.name, token: random.next(), isRelease: false)
+        let message = RequestClaimMessage(name: request.name, token: random.next(), isRelease: false)
         guard grant(message, to: nil, peers, at: now) else { return [backOff(request)] }
         let voters = peers.livePeers.filter { request.voters?.contains($0) ?? true }
         let claim = RequestClaim(name: message.name, token: message.token, voters: voters)
         // Require no more votes than there are live peers. Without a majority, the journals decide whether to accept mail.
         let needed = request.voters == nil ? min(peers.clusterSize / 2, voters.count) : voters.count
         guard needed > 0 else { return [.finish(request, claim)] }
-        ballots[claim.token] = Ballot(request: request, claim: claim, missingGrants: needed, pendingVotes: voters.count)
+        ballots[claim.token] = Ballot(
+            request: request, requestClaim: claim, missingGrants: needed, pendingVotes: voters.count)
         return voters.map { .requestVote(message, from: $0) }
     }
 
     /// Decides as soon as enough peers have granted the claim, so that a stalled one delays nothing.
-    package mutating func count(_ vote: ClaimVote?, on message: ClaimMessage) -> [Action] {
+    package mutating func count(_ vote: RequestClaimVote?, on message: RequestClaimMessage) -> [Action] {
         guard var ballot = ballots.removeValue(forKey: message.token) else { return [] }
         ballot.pendingVotes -= 1
         if vote?.isGranted == true { ballot.missingGrants -= 1 }
-        if let entry = vote?.stored { ballot.claim.response = StoredResponse(entry) }
+        if let entry = vote?.stored { ballot.requestClaim.response = StoredResponse(entry) }
         if ballot.missingGrants > 0, ballot.pendingVotes > 0 {
             ballots[message.token] = ballot
             return []
         }
-        if ballot.missingGrants == 0 || ballot.claim.response != nil { return [.finish(ballot.request, ballot.claim)] }
-        return release(ballot.claim) + [backOff(ballot.request)]
+        if ballot.missingGrants == 0 || ballot.requestClaim.response != nil {
+            return [.finish(ballot.request, ballot.requestClaim)]
+        }
+        return release(ballot.requestClaim) + [backOff(ballot.request)]
     }
 
     package mutating func release(_ claim: RequestClaim) -> [Action] {
-        let message = ClaimMessage(name: claim.name, token: claim.token, isRelease: true)
+        let message = RequestClaimMessage(name: claim.name, token: claim.token, isRelease: true)
         revoke(message)
         return claim.voters.map { .sendRelease(message, to: $0) }
     }
@@ -121,7 +124,7 @@ package struct RequestClaims: Sendable {
 
     /// Returns whether the name is now granted to the message's attempt. `peer` is nil for this node's own.
     package mutating func grant(
-        _ message: ClaimMessage, to peer: ReplicaID?, _ peers: some PeerLiveness, at now: Instant
+        _ message: RequestClaimMessage, to peer: ReplicaID?, _ peers: some PeerLiveness, at now: Instant
     ) -> Bool {
         if now >= nextSweep {
             grants = grants.filter { now < $0.value.until }
@@ -136,7 +139,7 @@ package struct RequestClaims: Sendable {
         return true
     }
 
-    package mutating func revoke(_ message: ClaimMessage) {
+    package mutating func revoke(_ message: RequestClaimMessage) {
         if grants[message.name]?.token == message.token { grants[message.name] = nil }
     }
 }

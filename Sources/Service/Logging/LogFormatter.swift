@@ -11,7 +11,7 @@ struct LogFormatter: Sendable {
 
     func append(_ entry: LogWriter.Entry, to text: inout LogText) {
         switch entry {
-        case .note(let note, let wall):
+        case .nodeEvent(let note, let wall):
             guard level <= note.level else { return }
             if isJournal { text.prefix(SystemdJournal.prefix(for: note.level)) }
             append(note, wall, to: &text)

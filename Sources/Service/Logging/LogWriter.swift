@@ -14,7 +14,7 @@ package final class LogWriter: Sendable {
     }
 
     package enum Entry: Sendable {
-        case note(Note, WallTime)
+        case nodeEvent(Note, WallTime)
         indirect case refused(Rejection, WallTime)
         /// Any other event, with its name and fields.
         indirect case event(StaticString, Level, [Field], WallTime)

@@ -33,7 +33,7 @@ package struct AuditedChange: Sendable {
 extension NodeServices {
     /// Records a change after it was made, on a majority of the nodes if possible.
     package func audit(_ change: AuditedChange, by caller: Caller) async {
-        Ensure.current?.noteChange()
+        Ensure.current?.markChanged()
         guard let from = caller.origin else { return }
         let now = await state.time()
         let id = ULID(

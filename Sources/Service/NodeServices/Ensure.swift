@@ -19,7 +19,7 @@ package final class Ensure: Sendable {
     package init() {}
 
     package var hasChanged: Bool { changed.load(ordering: .relaxed) }
-    package func noteChange() { changed.store(true, ordering: .relaxed) }
+    package func markChanged() { changed.store(true, ordering: .relaxed) }
 
     /// Wraps the JSON result of a request or a command in `{"changed":…,"result":…}`.
     package func wrap(_ result: [UInt8]) -> [UInt8] {
@@ -31,7 +31,7 @@ package final class Ensure: Sendable {
         guard let changed = [true, false].first(where: { body.starts(with: Self.head(changed: $0)) }) else {
             return nil
         }
-        if changed { noteChange() }
+        if changed { markChanged() }
         return Array(body.dropFirst(Self.head(changed: changed).count).dropLast(2))
     }
 

@@ -10,7 +10,7 @@ package import Store
 package import Submission
 
 /// The facilities that exist only in a running node. Unit tests do not mock them.
-package typealias NodeRuntime = NodeProcess & NodeStorage & JournalMaintenance & MailProducers & ClaimService
+package typealias NodeRuntime = NodeProcess & NodeStorage & JournalMaintenance & MailProducers & RequestClaimService
 
 /// The process's settings, credentials and shared components.
 package protocol NodeProcess: Sendable {
@@ -66,9 +66,9 @@ package protocol MailProducers: Sendable {
 }
 
 /// Keeps two nodes from handling the same request at once.
-package protocol ClaimService: Sendable {
+package protocol RequestClaimService: Sendable {
     /// - Parameter voters: Nil for all nodes.
-    func claim(_ name: String, among voters: [ReplicaID]?) async -> RequestClaim?
+    func claimRequest(_ name: String, among voters: [ReplicaID]?) async -> RequestClaim?
     func release(_ claim: RequestClaim)
 }
 

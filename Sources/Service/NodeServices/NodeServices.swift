@@ -28,7 +28,7 @@ package struct NodeServices: Sendable {
     package var storage: any NodeStorage { state.runtime }
     package var journals: any JournalMaintenance { state.runtime }
     package var producers: any MailProducers { state.runtime }
-    package var claims: any ClaimService { state.runtime }
+    package var requestClaims: any RequestClaimService { state.runtime }
     package var history: HistoryFollower? { state.history }
 
     package func stored<Value: RecordValue>(_: Value.Type) async -> [Value] {

@@ -84,7 +84,7 @@ package struct PeerAnswers: Sendable {
     package init() {}
 
     /// A suffix for an error message that lists the nodes that did not respond; empty if there are none.
-    package static func note(silent: [String]) -> String {
+    package static func errorSuffix(silent: [String]) -> String {
         silent.isEmpty ? "" : " (no response from: \(silent.joined(separator: ", ")))"
     }
 

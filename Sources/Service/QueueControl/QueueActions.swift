@@ -225,7 +225,7 @@ extension QueueService {
         // Report unknown ids last: an ambiguous prefix ends the listing early, which makes later ids look unknown.
         guard let unknown else { return }
         throw ServiceError(
-            "no \(kind) message has the id \(unknown)\(PeerAnswers.note(silent: found.silent))", .notFound)
+            "no \(kind) message has the id \(unknown)\(PeerAnswers.errorSuffix(silent: found.silent))", .notFound)
     }
 
     /// Runs `inFlight` commands at a time. The results are in the order of the messages.

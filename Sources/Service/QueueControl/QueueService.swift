@@ -118,7 +118,7 @@ package struct QueueService: Sendable {
             throw ServiceError("\(prefix) is not the beginning of a message id")
         }
         let answer = try await list(.init(), ids: [prefix], limit: 2)
-        let missing = PeerAnswers.note(silent: answer.silent)
+        let missing = PeerAnswers.errorSuffix(silent: answer.silent)
         guard let message = answer.messages.first else {
             throw ServiceError("no queued message has the id \(prefix)\(missing)", .notFound)
         }

@@ -97,7 +97,7 @@ extension SMTPServer {
         return refusal
     }
 
-    func noteError(of identity: ClientIdentity) {
+    func countError(of identity: ClientIdentity) {
         guard identity.trust == .untrusted, let client = identity.client, let rate = settings.perAddress.errorRate
         else {
             return

@@ -63,7 +63,7 @@ extension SMTPSession {
         self.login = login
         let (host, now) = (client.host, Clock.wall())
         guard login.credential?.denial(of: host, at: now) == nil else { return nil }
-        server.pipeline.activity.noteUse(
+        server.pipeline.activity.recordUse(
             of: login.hash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
         loginCheck = (Clock.instant() + .seconds(1), server.logins.reloads)
         return login
@@ -73,11 +73,11 @@ extension SMTPSession {
         let (activity, now) = (server.pipeline.activity, Clock.wall())
         if let credential = login.credential, let denial = credential.denial(of: client.host, at: now) {
             let reply = Reply(535, 5, 7, 8, "Login denied: \(denial.printableASCII)")
-            if credential.identifiesSender(at: now) { noteRefusedLogin(of: login.name, reply) }
+            if credential.identifiesSender(at: now) { recordRefusedLogin(of: login.name, reply) }
             return try await perform(session.authenticationFailed(reply))
         }
         (self.login, user, loginCheck) = (login, login.name, nil)
-        activity.noteClient(client.host, user: user)
+        activity.recordClient(client.host, user: user)
         _ = validLogin()
         try await perform(
             session.authenticated(
@@ -98,15 +98,15 @@ extension SMTPSession {
         let reply: Reply = password == nil && logins.isLocked(name, at: guesser) ? .nameLocked : .wrongPassword
         let delay = logins.failed(name, password: password, from: guesser)
         server.log.log("login-failed", .info, [.init("client", client.host), .init("user", name)])
-        if server.pipeline.activity.knowsClient(client.host, user: name) { noteRefusedLogin(of: name, reply) }
+        if server.pipeline.activity.knowsClient(client.host, user: name) { recordRefusedLogin(of: name, reply) }
         try await connection.loop.sleep(until: Clock.instant() + delay)
         try await perform(session.authenticationFailed(reply))
     }
 
-    private func noteRefusedLogin(of name: String, _ reply: Reply) {
+    private func recordRefusedLogin(of name: String, _ reply: Reply) {
         var rejection = Rejection(client: client.host, stage: "auth", reply)
         rejection.user = name
-        server.pipeline.activity.note(rejection, .access, at: Clock.now())
+        server.pipeline.activity.recordRejection(rejection, .access, at: Clock.now())
     }
 }
 

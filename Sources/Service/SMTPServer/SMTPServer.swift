@@ -44,7 +44,7 @@ package final class SMTPServer: @unchecked Sendable {
     private var evictionTimer: TimerToken?
     /// Rejected connections whose reply is still being sent.
     private var pendingRejections = 0
-    private var notedClient: (address: IPAddress, until: Instant)?
+    private var lastRelayClient: (address: IPAddress, until: Instant)?
     var memory = SessionMemory()
 
     /// The most rejected connections that stay open for the client to read the reply. In a flood, the others close at once.
@@ -208,9 +208,9 @@ package final class SMTPServer: @unchecked Sendable {
         _ connection: Connection, _ client: SocketAddress, at place: Place, stage: StaticString, _ reply: Reply
     ) async {
         let rejection = Rejection(client: client.host, stage: stage, reply)
-        note(rejection, reply)
+        logRejection(rejection, reply)
         if pipeline.activity.knowsClient(rejection.client, user: "") {
-            pipeline.activity.note(rejection, reply.isAboutAccess ? .access : .other, at: Clock.now())
+            pipeline.activity.recordRejection(rejection, reply.isAboutAccess ? .access : .other, at: Clock.now())
         }
         // A client that expects a TLS handshake cannot read a reply.
         if place.settings.tls == .implicit { return connection.close() }
@@ -248,14 +248,14 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Records a client that relays without a login. Repeats within a minute are skipped, as many clients connect per message.
-    func noteRelayClient(_ client: SocketAddress) {
+    func recordRelayClient(_ client: SocketAddress) {
         guard let address = client.address, let now = lastMessage else { return }
-        if let notedClient, notedClient.address == address, now < notedClient.until { return }
-        notedClient = (address, now + .minutes(1))
-        pipeline.activity.noteClient(client.host, user: "")
+        if let notedClient = lastRelayClient, lastRelayClient.address == address, now < lastRelayClient.until { return }
+        lastRelayClient = (address, now + .minutes(1))
+        pipeline.activity.recordClient(client.host, user: "")
     }
 
-    func note(_ rejection: Rejection, _ reply: Reply) {
+    func logRejection(_ rejection: Rejection, _ reply: Reply) {
         // The label is the enhanced code and never the text, which keeps the number of metrics bounded.
         let reason = reply.enhanced?.description ?? "none"
         refusals[RefusalKey(code: reply.code, reason: reason), default: 0] += 1

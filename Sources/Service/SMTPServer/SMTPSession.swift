@@ -56,7 +56,7 @@ final class SMTPSession {
     var rejectedPath: Address?
     var rejectedSender: String?
     var rejectedMail: Reply?
-    private var isClientNoted = false
+    private var isClientRecorded = false
 
     init(
         _ connection: Connection, from identity: ClientIdentity, _ server: SMTPServer,
@@ -165,7 +165,7 @@ final class SMTPSession {
     private func answer(_ reply: Reply) {
         // The reply is flushed at the latest when the next read has to wait.
         write(reply)
-        if reply.code >= 400 { note(reply, stage) }
+        if reply.code >= 400 { logRejection(reply, stage) }
     }
 
     private func action(_ found: CommandLineScanner.Found) -> ServerSession.Action? {
@@ -261,7 +261,7 @@ final class SMTPSession {
     }
 
     func refuseSlowness(at stage: StaticString) throws {
-        note(.tooSlow, stage)
+        logRejection(.tooSlow, stage)
         try close(.tooSlow)
     }
 
@@ -299,27 +299,27 @@ final class SMTPSession {
             messageEnded(answer)
             reader.pace.commandBegins()
             write(answer)
-            if answer.code >= 400 { note(answer, "content", envelope) }
+            if answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .collectChunk(let envelope, let chunk):
             if chunked == nil { reader.pace.contentBegins() }
             let answer = try await collect(chunk, envelope)
             if chunk.isLast, let answer { messageEnded(answer) } else { session.chunkEnded(refusal: answer) }
             if chunked == nil { reader.pace.commandBegins() }
             write(answer ?? .chunkOk(chunk.count))
-            if let answer, answer.code >= 400 { note(answer, "content", envelope) }
+            if let answer, answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .skipChunk(let count, let reply):
             reader.pace.contentBegins()
             try await skip(count)
             reader.pace.commandBegins()
             write(reply)
-            note(reply, stage)
+            logRejection(reply, stage)
         case .startOver(let override): try startOver(override)
         case .startTLS(let reply): try await startTLS(reply)
         case .authenticate(let mechanism, let initial): try await logIn(by: mechanism, initial: initial)
         // This action occurs only during AUTH, where `ask` consumes it before it gets here.
         case .respond: break
         case .close(let reply):
-            if reply.code >= 400 { note(reply, stage) }
+            if reply.code >= 400 { logRejection(reply, stage) }
             try close(reply)
         }
     }
@@ -328,9 +328,9 @@ final class SMTPSession {
         session.messageEnded(reply)
         followsAcceptedMessage = reply.code < 400
         server.lastMessage = Clock.instant()
-        guard !isClientNoted else { return }
-        isClientNoted = true
-        if user.isEmpty, session.mayRelay { server.noteRelayClient(client) }
+        guard !isClientRecorded else { return }
+        isClientRecorded = true
+        if user.isEmpty, session.mayRelay { server.recordRelayClient(client) }
     }
 
     /// The command's name for the log. Two letters are enough to distinguish the commands that matter.
@@ -353,7 +353,7 @@ final class SMTPSession {
         user = override.login.value.map { String(decoding: $0, as: UTF8.self) } ?? ""
         // A client that the proxy authenticated gets the limits of the local user with that name, if there is one.
         login = server.logins.logins(named: user).first
-        (isClientNoted, loginCheck) = (false, nil)
+        (isClientRecorded, loginCheck) = (false, nil)
         if let named = override.client {
             var fields: [LogWriter.Field] = [
                 .init("client", named.description), .init("via", connection.peer.description),
@@ -389,7 +389,7 @@ final class SMTPSession {
 
     /// Logs and sends a rejection that does not come from `ServerSession`.
     func refuse(_ reply: Reply, at stage: StaticString) {
-        note(reply, stage)
+        logRejection(reply, stage)
         write(reply)
     }
 

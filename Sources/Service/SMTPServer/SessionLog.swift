@@ -8,7 +8,7 @@ extension SMTPSession {
     /// Counts and logs a rejection. A rejected MAIL or RCPT is logged with the address that it named.
     ///
     /// - Parameter envelope: Pass it if the transaction has already ended.
-    func note(_ reply: Reply, _ stage: StaticString, _ envelope: Envelope? = nil) {
+    func logRejection(_ reply: Reply, _ stage: StaticString, _ envelope: Envelope? = nil) {
         var rejection = Rejection(client: client.host, stage: stage, reply)
         rejection.user = user
         if let envelope = envelope ?? (session.isIdle && session.envelope.reversePath == nil ? nil : session.envelope) {
@@ -24,11 +24,11 @@ extension SMTPSession {
             rejection.recipients = [path]
         default: break
         }
-        server.note(rejection, reply)
-        noteRefusedMail(rejection, reply)
+        server.logRejection(rejection, reply)
+        recordRefusedMail(rejection, reply)
     }
 
-    private func noteRefusedMail(_ rejection: Rejection, _ reply: Reply) {
+    private func recordRefusedMail(_ rejection: Rejection, _ reply: Reply) {
         let activity = server.pipeline.activity
         guard session.mayRelay || activity.knowsClient(rejection.client, user: "") else { return }
         var rejection = rejection
@@ -43,7 +43,7 @@ extension SMTPSession {
         case "content": break
         default: return
         }
-        activity.note(rejection, kind, at: Clock.now())
+        activity.recordRejection(rejection, kind, at: Clock.now())
     }
 
     /// The address in a MAIL or RCPT line, which may be malformed.

@@ -6,7 +6,7 @@ extension SMTPSession {
     func startTLS(_ reply: Reply) async throws {
         guard let timeout = server.handshakes.begin() else {
             let refusal = session.tlsUnavailable()
-            note(refusal, "starttls")
+            logRejection(refusal, "starttls")
             return write(refusal)
         }
         write(reply)

@@ -20,7 +20,7 @@ extension SMTPSession {
                 return
             }
         }
-        server.noteError(of: identity)
+        server.countError(of: identity)
         refuse(.talksBeforeGreeting, at: "connect")
         throw End.closed
     }
@@ -28,7 +28,7 @@ extension SMTPSession {
     /// Counts an untrusted client's error and delays the reply, longer with each error.
     func tarpit() async {
         guard isUntrusted else { return }
-        server.noteError(of: identity)
+        server.countError(of: identity)
         let delay = Tarpit.delay(errors: session.errors, longest: server.settings.tarpit)
         guard delay > .zero, connection.isOpen, server.drainStage != .closed else { return }
         let timer = connection.loop.timer(at: Clock.instant() + delay) { [weak self] in self?.endPause() }

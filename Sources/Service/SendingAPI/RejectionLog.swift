@@ -39,6 +39,6 @@ struct RejectionLog {
             case .wrongKey, .foreignSender, .tooFast: true
             default: false
             }
-        activity?.note(rejection, isAboutAccess ? .access : .other, at: Clock.now())
+        activity?.recordRejection(rejection, isAboutAccess ? .access : .other, at: Clock.now())
     }
 }

@@ -117,7 +117,7 @@ struct SendingAPI: HTTPService {
     private func admit(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
         if let denial = key.denial(of: request.client, at: request.time) { throw RequestError(.wrongKey, denial) }
         guard !key.senders.isEmpty else { return }
-        sender.pipeline.activity.noteUse(
+        sender.pipeline.activity.recordUse(
             of: key.hash, by: key.name, expiry: key.expiry, from: request.client, at: request.time)
     }
 

@@ -255,7 +255,7 @@ package final class ArrivingMessage {
         digest?.restrict(to: originators)
         if let author = originators.authors.first(where: senders.isForeignDomain) {
             digest = nil
-            pipeline.noteForeignAuthor(author, user: user)
+            pipeline.recordForeignAuthor(author, user: user)
         }
     }
 

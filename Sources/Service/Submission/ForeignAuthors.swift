@@ -27,7 +27,7 @@ struct ForeignAuthors {
 }
 
 extension Pipeline {
-    func noteForeignAuthor(_ author: Address, user: String) {
+    func recordForeignAuthor(_ author: Address, user: String) {
         foreignAuthors.add(author.abbreviated, user: user, at: Clock.instant())
         log.log("foreign-from", .info, [.init("user", user), .init("author", author.abbreviated)])
     }

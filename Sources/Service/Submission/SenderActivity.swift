@@ -41,12 +41,13 @@ package final class SenderActivity: Sendable {
         onDeferral.withLock { $0 = handler }
     }
 
-    package func noteUse(of hash: String, by name: String, expiry: WallTime?, from client: String, at time: WallTime) {
+    package func recordUse(of hash: String, by name: String, expiry: WallTime?, from client: String, at time: WallTime)
+    {
         state.withLock { $0.uses[hash] = Use(time: time, client: client, name: name, expiry: expiry) }
     }
 
     /// Remembers a client that has relayed mail or logged in. Its later refusals are then recorded, unlike an unknown client's.
-    package func noteClient(_ address: String, user: String) {
+    package func recordClient(_ address: String, user: String) {
         state.withLock { if $0.seenClients.count < Self.maximumClients { $0.seenClients.insert(address + " " + user) } }
     }
 
@@ -56,7 +57,7 @@ package final class SenderActivity: Sendable {
     }
 
     /// Records a rejection. Call it only for known senders, such as clients that `knowsClient` recognises.
-    package func note(_ rejection: Rejection, _ kind: Refusal, at now: Now) {
+    package func recordRejection(_ rejection: Rejection, _ kind: Refusal, at now: Now) {
         state.withLock { $0.refusals.add(rejection, kind, at: now) }
         if kind == .other, rejection.isDeferral { onDeferral.withLock { $0 }?(rejection) }
     }

@@ -58,8 +58,8 @@ struct TraceDraftTests {
         /// The trace file that is written when the journal is deleted.
         func traceFile(_ drafts: TraceDrafts = TraceDrafts(), subjects: Bool = false) throws -> [UInt8] {
             try Data(bytes).write(to: URL(filePath: directory.journalPath(journal)))
-            let history = History(
-                directory: directory, limits: History.Limits(), erasures: erasures, drafts: drafts,
+            let history = TraceFiles(
+                directory: directory, limits: TraceFiles.Limits(), erasures: erasures, drafts: drafts,
                 quarantine: QuarantinedItems(),
                 log: LogWriter(level: .error, format: .text, node: "a"), keepsSubjects: { subjects })
             history.keep(journal, try OpenJournal(journal, OpenFile(directory.journalPath(journal), .read)))

@@ -42,7 +42,7 @@ struct BackupRun {
     }
 
     /// Records why the backup is incomplete. Throws unless `--allow-incomplete` was given.
-    mutating func note(gaps: [String]) throws {
+    mutating func report(gaps: [String]) throws {
         guard gaps.isEmpty || request.allowIncomplete == true else {
             throw CommandFailure(BackupManifest.refusal(of: gaps))
         }
@@ -128,7 +128,7 @@ struct BackupRun {
         var days: [String: [Int]] = [:]
         for node in manifest.nodes {
             let found: BackupHistoryDays = try page(BackupSources.days, of: node)
-            try note(gaps: found.gaps)
+            try report(gaps: found.gaps)
             days[node] = found.days
         }
         return days
@@ -194,7 +194,7 @@ struct BackupRun {
         while true {
             let page = try client.call(
                 Endpoints.audit.query(.limit, "\(BackupRun.auditEntriesPerPart)").query(.before, before))
-            try note(gaps: page.silent.filter(manifest.nodes.contains).map { "\($0) did not send its audit log" })
+            try report(gaps: page.silent.filter(manifest.nodes.contains).map { "\($0) did not send its audit log" })
             guard let last = page.entries.last else { return }
             try save(.audit, page.entries)
             manifest.contents.auditEntries += page.entries.count

@@ -44,7 +44,7 @@ extension BackupRun {
                 gaps.append("no node owns \(counted(listing.journalsWithoutOwner, "journal")) with queued mail")
             }
             if gaps.isEmpty || deadline.map({ Clock.instant() >= $0 }) == true {
-                try note(gaps: gaps)
+                try report(gaps: gaps)
                 return end
             }
             // The first retry is immediate: unread messages have usually just finished, and the next listing omits them.

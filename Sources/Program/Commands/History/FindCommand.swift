@@ -57,7 +57,7 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
         let cutOff =
             answer.mail.count < limit
             ? "" : "there may be more than these \(limit): raise --limit, or narrow the search\n"
-        Output.write(cutOff + FindText.notes(answer) + refusals.csvNotes, to: STDERR_FILENO)
+        Output.write(cutOff + FindText.warnings(answer) + refusals.csvWarnings, to: STDERR_FILENO)
     }
 }
 
@@ -65,7 +65,7 @@ enum FindText {
     static func text(_ answer: FindAnswer) -> String {
         guard !answer.mail.isEmpty else {
             let since = answer.since.map { "; the history begins at \($0.prefix(10))" } ?? "; the history is empty"
-            return "no message matches\(since)\n" + notes(answer)
+            return "no message matches\(since)\n" + warnings(answer)
         }
         var table = TextTable([
             ("ACCEPTED (UTC)", .left), ("ID", .left), ("STATE", .left), ("AFTER", .right), ("TO", .left),
@@ -89,7 +89,7 @@ enum FindText {
                 text,
             ])
         }
-        return table.text + notes(answer)
+        return table.text + warnings(answer)
     }
 
     static func csv(_ answer: FindAnswer) -> String {
@@ -110,14 +110,14 @@ enum FindText {
     }
 
     /// Why the result may be incomplete.
-    static func notes(_ answer: FindAnswer) -> String {
+    static func warnings(_ answer: FindAnswer) -> String {
         let end =
             answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
             ?? ""
-        return end + damage(answer.damaged) + silence(answer.silent)
+        return end + damageWarning(answer.damaged) + silence(answer.silent)
     }
 
-    static func damage(_ dates: [String]?) -> String {
+    static func damageWarning(_ dates: [String]?) -> String {
         dates.map { "may be incomplete for \(listed($0)): baton explain history-damaged\n" } ?? ""
     }
 }

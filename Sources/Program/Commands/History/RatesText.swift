@@ -38,7 +38,7 @@ enum RatesText {
             lines += [""] + top.lines
         }
         return lines.joined(separator: "\n") + "\n" + ReportText.confirmations(answer, limit: limit)
-            + ReportText.notes(answer)
+            + ReportText.warnings(answer)
     }
 
     static func csv(_ answer: ReportAnswer) -> String {

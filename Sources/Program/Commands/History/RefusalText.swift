@@ -6,7 +6,7 @@ extension WithRefusals<FindAnswer> {
     var text: String {
         guard refusals.refused != nil else { return FindText.text(accepted) + refusals.rowsText }
         return accepted.mail.isEmpty
-            ? refusals.rowsText + FindText.notes(accepted) : FindText.text(accepted) + "\n" + refusals.rowsText
+            ? refusals.rowsText + FindText.warnings(accepted) : FindText.text(accepted) + "\n" + refusals.rowsText
     }
 
     var refusedText: String { (refusals.refused == nil ? "no refused mail matches\n" : "") + refusals.rowsText }
@@ -14,10 +14,10 @@ extension WithRefusals<FindAnswer> {
 
 /// Refused mail, as `find` and `report` print it after the accepted mail.
 extension RefusalAnswer {
-    private var noteLines: String { (notes ?? []).map { printable($0) + "\n" }.joined() }
+    private var warningLines: String { (warnings ?? []).map { printable($0) + "\n" }.joined() }
 
     var rowsText: String {
-        guard let refused else { return noteLines }
+        guard let refused else { return warningLines }
         var table = TextTable([("REFUSED (UTC)", .left), ("USER", .left), ("TIMES", .right), ("TO", .left)])
         for mail in refused {
             table.add([
@@ -25,7 +25,7 @@ extension RefusalAnswer {
                 printable("\(mail.recipient ?? "-"): \(mail.reply)"),
             ])
         }
-        return table.lines.joined(separator: "\n") + "\n" + noteLines
+        return table.lines.joined(separator: "\n") + "\n" + warningLines
     }
 
     var csv: String {
@@ -37,10 +37,10 @@ extension RefusalAnswer {
     }
 
     /// The notes to print on standard error when accepted mail is written as CSV.
-    var csvNotes: String { noteLines + (refused == nil ? "" : "refused mail matches too: add --state refused\n") }
+    var csvWarnings: String { warningLines + (refused == nil ? "" : "refused mail matches too: add --state refused\n") }
 
     func totalsText(limit: Int) -> String {
-        guard let refused else { return noteLines }
+        guard let refused else { return warningLines }
         var table = TextTable([("USER OR CLIENT", .left), ("REFUSED", .right)])
         for total in refused.prefix(limit) { table.add([printable(total.name), grouped(total.count)]) }
         return "\n" + table.text + "for the reasons: baton find --state refused\n"

@@ -42,7 +42,7 @@ private func report(_ arguments: Arguments) async throws -> Int32 {
             throw CommandFailure("--picture: cannot write \(file): \(String(cString: strerror(errno)))")
         }
     }
-    if arguments.has("csv") { Output.write(ReportText.notes(answer), to: STDERR_FILENO) }
+    if arguments.has("csv") { Output.write(ReportText.warnings(answer), to: STDERR_FILENO) }
     if arguments.has("json") {
         Output.write(bytes)
     } else if arguments.has("rates") {

@@ -21,7 +21,7 @@ enum ReportText {
             ]
         }
         if answer.total.before != nil {
-            columns.append(("BEFORE", { before($0, isByCause: isByCause) }))
+            columns.append(("BEFORE", { comparison($0, isByCause: isByCause) }))
         } else if !isByCause {
             columns.append(("P50", { span($0.p50Seconds) }))
             columns.append(("P95", { span($0.p95Seconds) }))
@@ -49,7 +49,7 @@ enum ReportText {
             text += folded("\(cause.cause): \(counts)", TextTable.width).joined(separator: "\n") + "\n"
             if !cause.example.isEmpty { text += "  " + printable(cause.example) + "\n" }
         }
-        return text + notes(answer)
+        return text + warnings(answer)
     }
 
     /// A table of the confirmations and resends that followed an upstream's `250` reply; empty if there were none.
@@ -81,22 +81,22 @@ enum ReportText {
     /// The text for an empty report, with notes on missing data, because an empty report does not prove that there was no mail.
     static func nothingFound(_ answer: ReportAnswer) -> String {
         let what = ["cause": "rejections or deferrals", "tag": "tagged mail"][answer.by] ?? "matching mail"
-        return "no \(what) in that period\n" + notes(answer)
+        return "no \(what) in that period\n" + warnings(answer)
     }
 
     /// Why the report may be incomplete.
-    static func notes(_ answer: ReportAnswer) -> String {
+    static func warnings(_ answer: ReportAnswer) -> String {
         var notes = ""
         if ReportQuery.Grouping(rawValue: answer.by)?.needsRows == true, let start = answer.remembered,
             answer.since < start
         {
             notes = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
         }
-        return notes + FindText.damage(answer.damaged) + silence(answer.silent)
+        return notes + FindText.damageWarning(answer.damaged) + silence(answer.silent)
     }
 
     /// The previous period's count, and the change from it in percent. Counts failures if `isByCause`, and otherwise accepted mail.
-    private static func before(_ row: ReportAnswer.Row, isByCause: Bool) -> String {
+    private static func comparison(_ row: ReportAnswer.Row, isByCause: Bool) -> String {
         guard let before = row.before else { return "-" }
         let (now, then) =
             isByCause ? (row.deferred + row.bounced, before.deferred + before.bounced) : (row.accepted, before.accepted)

@@ -214,6 +214,6 @@ private func show(_ first: BroadcastAnswer, _ client: AdminClient, _ arguments: 
         Output.progress(broadcast.progress.position, of: broadcast.progress.position)
     }
     try arguments.output(broadcast) { Output.line(BroadcastText.details(broadcast)) }
-    if !arguments.has("json"), let id = broadcast.id { client.noteQuarantine(of: id) }
+    if !arguments.has("json"), let id = broadcast.id { client.printQuarantineHint(of: id) }
     return arguments.has("wait") && (broadcast.state != .sent || broadcast.progress.failed > 0) ? 1 : 0
 }

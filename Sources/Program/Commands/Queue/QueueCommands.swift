@@ -120,7 +120,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     }
     return try client.show(Endpoints.message[id], arguments) { message in
         Output.write(QueueText.message(message))
-        client.noteQuarantine(of: message.id)
+        client.printQuarantineHint(of: message.id)
     }
 }
 

@@ -73,7 +73,7 @@ extension CredentialService {
                 answer.done = !hold
                 answer.text +=
                     (hold ? "; the hold is incomplete" : "; messages still queued: \(answer.queued)")
-                    + "\(PeerAnswers.note(silent: missing)); to keep its mail from being sent: baton queue hold \(selection)"
+                    + "\(PeerAnswers.errorSuffix(silent: missing)); to keep its mail from being sent: baton queue hold \(selection)"
             } else if answer.held > 0 {
                 answer.text +=
                     "; queued messages now held: \(answer.held) (baton queue cancel \(selection), or release)"

@@ -29,7 +29,7 @@ extension AdminAPI {
         let found = try await search(request, parameters, limit: query.limit, isOnlyRefused: isOnlyRefused)
         guard !isLocal(request) else { return found }
         let (answer, refused) = (found.accepted, found.refusals.refused ?? [])
-        var notes = found.refusals.notes ?? []
+        var notes = found.refusals.warnings ?? []
         if isOnlyRefused,
             let other = try parameters.validated().first(where: { !Self.refusalParameters.contains($0.name) })
         {

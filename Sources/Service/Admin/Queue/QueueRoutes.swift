@@ -31,7 +31,7 @@ extension AdminAPI {
         guard var all = trace else {
             throw ServiceError(
                 "message \(prefix) was not found in the queue or in the history"
-                    + PeerAnswers.note(silent: silent), .notFound)
+                    + PeerAnswers.errorSuffix(silent: silent), .notFound)
         }
         if all.labelsAreContent == true, !isPeer, !mayOperate(request) {
             all.labels = all.labels?.map { ($0.split(atFirst: "=")?.before ?? "") + "=(hidden)" }

@@ -31,7 +31,7 @@ package final class BroadcastHost: Sendable {
     func wake() { sleeper.wake() }
 
     /// Records an open or a click, for use in segment filters.
-    package func noteActivity(_ event: MailEvent.Kind, by address: String, key: String, at time: WallTime) {
+    package func recordActivity(_ event: MailEvent.Kind, by address: String, key: String, at time: WallTime) {
         if let kind = ContactActivity(rawValue: event.rawValue) { activity.add(kind, by: address, key: key, at: time) }
         // A click implies an open, even if the mail client blocked the tracking pixel.
         if event == .clicked { activity.add(.opened, by: address, key: key, at: time) }

@@ -25,11 +25,12 @@ extension CampaignService {
         let tag = Broadcast.tagPrefix + ULID(high: 0, low: 0).description
         let draft = try await draft(asked, tag: tag, keepingIDs: asked.dryRun != true, store)
         let list = draft.definition.list
-        guard let claim = await host.services.claims.claim("broadcast \(list.entryKey)", among: nil) else {
+        guard let claim = await host.services.requestClaims.claimRequest("broadcast \(list.entryKey)", among: nil)
+        else {
             throw ServiceError(
                 "another broadcast to \(list.name) is being started; see baton broadcast list", .conflict)
         }
-        defer { host.services.claims.release(claim) }
+        defer { host.services.requestClaims.release(claim) }
         var launcher = await BroadcastLauncher(self, store, asked, draft)
         try await launcher.run()
         var answer = launcher.broadcast.answer

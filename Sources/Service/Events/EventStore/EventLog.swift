@@ -110,7 +110,7 @@ package final class EventLog: Sendable {
             state.buffer.append(event)
             return true
         }
-        if isBuffered { flush() } else { noteLoss(of: 1, "too many events wait for the disk") }
+        if isBuffered { flush() } else { recordLoss(of: 1, "too many events wait for the disk") }
     }
 
     /// Writes the buffered events in the background. Call it again to retry after a failure.
@@ -132,14 +132,14 @@ package final class EventLog: Sendable {
         }
     }
 
-    package func noteLoss(of count: Int, _ reason: String) {
+    package func recordLoss(of count: Int, _ reason: String) {
         state.withLock { state in
             state.counts.lost += count
             state.lastLoss = (Clock.instant(), reason)
         }
     }
 
-    func note(delivered: Int, dropped: Int) {
+    func addCounts(delivered: Int, dropped: Int) {
         state.withLock { state in
             state.counts.delivered += delivered
             state.counts.dropped += dropped

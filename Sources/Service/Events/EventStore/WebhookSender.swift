@@ -128,7 +128,7 @@ package final class WebhookSender: Sendable {
         {
             environment.failed(webhook.name, error)
         }
-        log.note(delivered: round.delivered, dropped: round.dropped)
+        log.addCounts(delivered: round.delivered, dropped: round.dropped)
         if round.dropped > 0 { environment.dropped(webhook.name, round.dropped) }
     }
 }

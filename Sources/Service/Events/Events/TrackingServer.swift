@@ -197,6 +197,6 @@ private final class TrackingService: HTTPService {
             event.client = (forwarded ?? IPAddress(client: request.client))?.description ?? ""
         }
         log.record(event)
-        if event.isByPerson { broadcasts.noteActivity(kind, by: token.recipient, key: token.user, at: now) }
+        if event.isByPerson { broadcasts.recordActivity(kind, by: token.recipient, key: token.user, at: now) }
     }
 }

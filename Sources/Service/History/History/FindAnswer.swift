@@ -50,7 +50,7 @@ package struct FindAnswer: Codable, Hashable, Sendable {
             changed = row.changed.rfc3339
             delaySeconds = row.delay.inSeconds
             upstream = row.upstream.isEmpty ? nil : row.upstream
-            code = row.code == 0 || row.hasOperatorNote ? nil : row.code
+            code = row.code == 0 || row.hasOperatorComment ? nil : row.code
             reply = row.reply.isEmpty ? nil : row.reply
             queueId = row.queueID
             tries = row.tries

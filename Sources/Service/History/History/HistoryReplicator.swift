@@ -51,7 +51,7 @@ package final class HistoryReplicator: Sendable {
     }
 
     /// Invalidates earlier comparisons, because a node has restored history from a backup.
-    package func noteRestore() {
+    package func invalidateComparisons() {
         restores.add(1, ordering: .relaxed)
         sleeper.wake()
     }

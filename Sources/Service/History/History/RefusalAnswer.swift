@@ -4,16 +4,16 @@ package import Submission
 package struct RefusalAnswer: Codable, Sendable {
     private enum CodingKeys: String, CodingKey {
         case refused
-        case notes = "notes"
+        case warnings = "notes"
     }
 
     /// For a search, the refusals, newest first. For a report, one total per sender, largest first.
     package var refused: [RefusedMail]?
     /// Explains why the search cannot match anything, for example because subjects are not recorded.
-    package var notes: [String]?
+    package var warnings: [String]?
 
     package init(_ refused: [RefusedMail], notes: [String] = []) {
-        (self.refused, self.notes) = (refused.isEmpty ? nil : refused, notes.isEmpty ? nil : notes)
+        (self.refused, self.warnings) = (refused.isEmpty ? nil : refused, notes.isEmpty ? nil : notes)
     }
 }
 

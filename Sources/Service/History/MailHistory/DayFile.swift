@@ -198,13 +198,13 @@ final class DayFile {
     }
 
     /// Adds a new row. The caller must have checked with `row` that it does not exist.
-    func add(_ row: MailRow) { noteChange(of: keep(row, isNew: true)) }
+    func add(_ row: MailRow) { markChanged(of: keep(row, isNew: true)) }
 
     /// Changes a row if it exists. `body` returns whether the row must be written.
     func change(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
         var entry = rows[RowID(id: id, recipient: recipient)]
         if entry == nil, let stored = try row(id, recipient) { entry = keep(stored, isNew: false) }
-        if let entry, body(&entry.row) { noteChange(of: entry) }
+        if let entry, body(&entry.row) { markChanged(of: entry) }
     }
 
     /// Stores a row from another node, unless this file has a later state of the row. Updates only the totals derived from notes.
@@ -246,7 +246,7 @@ final class DayFile {
         return entry
     }
 
-    private func noteChange(of entry: Entry) {
+    private func markChanged(of entry: Entry) {
         entry.journal = present?.entry.key ?? 0
         guard !entry.isChanged else { return }
         entry.isChanged = true

@@ -320,7 +320,7 @@ package final class HistoryWriter {
                 row.state = state == .waiting && row.wasDeferred ? .deferred : state
                 row.changed = max(command.time, row.accepted)
                 if state != .waiting {
-                    row.setOperatorNote(by: command.by, reason: command.reason)
+                    row.setOperatorComment(by: command.by, reason: command.reason)
                 }
                 row.reply = erasures.redacted(row.reply, at: row.accepted)
                 if state == .cancelled { count(row, isFirstDeferral: false, in: day) }

@@ -127,11 +127,11 @@ extension ULID {
 
 extension MailRow {
     /// Replaces the last attempt's reply with an operator's note. The attempt's reply code is kept.
-    mutating func setOperatorNote(by name: String, reason: String) {
+    mutating func setOperatorComment(by name: String, reason: String) {
         // Truncate the note, because every recipient's row gets a copy, and older nodes accepted reasons of any length.
         reply = "by " + name.truncated(toBytes: 255) + (reason.isEmpty ? "" : ": " + reason.truncated(toBytes: 1000))
     }
 
     /// Whether `reply` is an operator's note. Only the text shows this, because older releases have no column for a flag.
-    package var hasOperatorNote: Bool { (state == .cancelled || state == .held) && reply.hasPrefix(bytes: "by ") }
+    package var hasOperatorComment: Bool { (state == .cancelled || state == .held) && reply.hasPrefix(bytes: "by ") }
 }

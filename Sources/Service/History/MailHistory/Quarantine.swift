@@ -45,7 +45,7 @@ extension MailHistory {
     }
 
     /// If the error reports corruption, marks the file that it names as damaged.
-    package func noteDamage(_ error: DatabaseError) {
+    package func recordDamage(_ error: DatabaseError) {
         // SQLite names a file by its absolute path, which may differ from `directory`.
         guard error.isDamaged, let path = error.description.split(bytes: ".db: ", maxSplits: 1).first,
             let name = path.split(atLast: "/").map({ $0.after + ".db" }), access("\(directory)/\(name)", F_OK) == 0

@@ -70,10 +70,10 @@ extension MailHistory {
     }
 
     /// While the history is off, notes are still kept for this many days, for traces and to recognise repeated reports.
-    private static let notesFor = 14
+    private static let noteRetentionDays = 14
 
     private func keepsNotes(of day: Int, today: Int, _ limits: Limits) throws(DatabaseError) -> Bool {
-        guard limits.retention == nil, day >= today - MailHistory.notesFor else { return false }
+        guard limits.retention == nil, day >= today - MailHistory.noteRetentionDays else { return false }
         return try open(day, .read) { _, database throws(DatabaseError) in
             try database.integer("SELECT 1 FROM mail LIMIT 1")
         } == 0

@@ -58,7 +58,7 @@ package struct BackupStore: Sendable {
     }
 
     private static let pageBytes = 1 << 20
-    private static let notes = "restores"
+    private static let progressCollection = "restores"
 
     fileprivate let store: Store
 
@@ -103,11 +103,11 @@ package struct BackupStore: Sendable {
         do { return .success(try await store.merge(entries)) } catch { return .failure(error) }
     }
 
-    package func notes(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
+    package func progress(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
         await store.read { file throws(DatabaseError) in
             var notes: [String: String] = [:]
             for key in keys {
-                notes[key] = try file.entry(key, in: BackupStore.notes).map {
+                notes[key] = try file.entry(key, in: BackupStore.progressCollection).map {
                     String(decoding: $0.value, as: UTF8.self)
                 }
             }
@@ -118,7 +118,9 @@ package struct BackupStore: Sendable {
     /// Returns whether a majority of the nodes has stored the notes, and with them all earlier changes of this node.
     package func write(notes: [String: String]) async -> Result<Bool, DatabaseError> {
         await store.write(
-            notes.map { StoreEntry(collection: BackupStore.notes, key: $0.key, value: Array($0.value.utf8)) },
+            notes.map {
+                StoreEntry(collection: BackupStore.progressCollection, key: $0.key, value: Array($0.value.utf8))
+            },
             within: RelayHandle.timeout)
     }
 }

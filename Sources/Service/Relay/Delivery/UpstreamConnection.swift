@@ -250,7 +250,7 @@ final class UpstreamConnection {
         isOver = false
         failure = nil
         dialogue = DialogueRecorder()
-        if upstream.implicitTLS { dialogue.note(UpstreamTLS.words(opened.tls)) }
+        if upstream.implicitTLS { dialogue.annotate(UpstreamTLS.words(opened.tls)) }
         session.start(&actions)
         perform()
         while !isReady, !isOver {
@@ -258,7 +258,7 @@ final class UpstreamConnection {
                 wantsTLS = false
                 do throws(ConnectionError) {
                     try await encrypt(opened, target)
-                    dialogue.note(UpstreamTLS.words(opened.tls))
+                    dialogue.annotate(UpstreamTLS.words(opened.tls))
                     handle(.tlsStarted)
                 } catch {
                     opened.close()

@@ -47,7 +47,7 @@ extension UpstreamConnection {
         guard let index = index(transaction) else { return }
         outgoing.finish(on: connection)
         assigned[index].isContentSent = true
-        dialogue.note("the message")
+        dialogue.annotate("the message")
         handle(.contentSent(transaction, chunks: outgoing.chunkCount))
         finishIfPermitted(transaction)
     }

@@ -87,7 +87,8 @@ final class EventCollector: @unchecked Sendable {
             await sleeper.sleep(seconds: 5)
         }
         if read.lostBytes > 0 {
-            log.noteLoss(of: max(1, Int(read.lostBytes / 4096)), "journal \(id) is damaged (the number is an estimate)")
+            log.recordLoss(
+                of: max(1, Int(read.lostBytes / 4096)), "journal \(id) is damaged (the number is an estimate)")
         }
         guard !read.events.isEmpty else { return read.end }
         var isStoredHere = false
@@ -102,7 +103,7 @@ final class EventCollector: @unchecked Sendable {
                 return read.end
             case .success(false): isStoredHere = true
             case .failure(let error) where isOverdue && !isStoredHere:
-                log.noteLoss(of: read.events.count, error.description)
+                log.recordLoss(of: read.events.count, error.description)
             case .failure: if !isOverdue { await sleeper.sleep(seconds: 1) }
             }
             if isOverdue { return read.end }

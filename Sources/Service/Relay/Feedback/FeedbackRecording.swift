@@ -57,7 +57,7 @@ struct MatchedReport: Sendable {
     }
 
     /// `index`, if the report concerns the kept copy. An unsubscribe does not, since a resend checks for one.
-    var claimedIndex: Int? { record.kind == .unsubscribed ? nil : index }
+    var keptRecipientIndex: Int? { record.kind == .unsubscribed ? nil : index }
 }
 
 /// Records matched reports on this node.
@@ -237,7 +237,7 @@ extension FeedbackRecorder {
         let elsewhere = reports.indices.filter { index in
             if case .askOwner = verdicts[index] { return true }
             // A node that did not send the message may have no replica of its journal.
-            return verdicts[index] == .notKept && reports[index].claimedIndex != nil
+            return verdicts[index] == .notKept && reports[index].keptRecipientIndex != nil
                 && reports[index].sent?.isOwn != true
         }
         guard let peers = state.withLock({ $0.peers }) else { return verdicts }
@@ -260,7 +260,7 @@ extension FeedbackRecorder {
 
     func settleHere(_ reports: [MatchedReport]) async -> [KeptVerdict] {
         let claims = reports.map { report in
-            report.claimedIndex.map {
+            report.keptRecipientIndex.map {
                 DeliveryClaim(
                     report.lesson, message: report.record.message, recipient: $0, journal: report.sent?.journal,
                     mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)

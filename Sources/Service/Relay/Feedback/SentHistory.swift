@@ -94,7 +94,7 @@ struct SentHistory: Sendable {
 
     private func files() -> [(JournalID, String)] {
         do {
-            return try History.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
+            return try TraceFiles.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
         } catch {
             log.historyFailed(error)
             return []
@@ -107,8 +107,8 @@ struct SentHistory: Sendable {
         // A journal that was retired after it was listed has a trace file by now.
         let kept = "\(directory.historyPath)/\(journal).journal"
         do {
-            guard let file = try History.open(path) ?? History.open(kept) else { return }
-            try scanHistory(of: journal, in: file) { frame in
+            guard let file = try TraceFiles.open(path) ?? TraceFiles.open(kept) else { return }
+            try scanTraceFrames(of: journal, in: file) { frame in
                 if quarantine.read(frame.record.message, stage: "history", { visit(frame) }) == false { throw Enough() }
             }
         } catch {

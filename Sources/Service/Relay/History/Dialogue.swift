@@ -5,14 +5,14 @@ package import Primitives
 /// The SMTP transcript of one attempt, without content and secrets: the connection's start, then MAIL to the last reply.
 package struct Dialogue: Hashable, Sendable {
     package enum Speaker: UInt8, Hashable, Sendable {
-        case baton, upstream, note
+        case baton, upstream, annotation
 
         /// The released word in JSON.
         package var name: String {
             switch self {
             case .baton: "baton"
             case .upstream: "upstream"
-            case .note: "note"
+            case .annotation: "note"
             }
         }
     }
@@ -65,9 +65,9 @@ struct DialogueRecorder {
         }
     }
 
-    mutating func note(_ text: String) {
+    mutating func annotate(_ text: String) {
         var text = text
-        text.withUTF8 { add(.note, UnsafeRawBufferPointer($0)) }
+        text.withUTF8 { add(.annotation, UnsafeRawBufferPointer($0)) }
     }
 
     /// Records bytes sent to the upstream. For a login, only the mechanism's name is recorded.
@@ -75,7 +75,7 @@ struct DialogueRecorder {
         guard isLogin else { return bytes.withUnsafeBytes { add(.baton, $0) } }
         let words = bytes.split(separator: 0x20)
         let isCommand = words.first?.elementsEqual("AUTH".utf8) == true && words.count > 1
-        note(
+        annotate(
             isCommand
                 ? "AUTH \(String(decoding: words[1].prefix { $0 > 0x20 }, as: UTF8.self))" : "AUTH continuation")
     }

@@ -9,7 +9,7 @@ package import Primitives
 
 /// Manages trace files, which preserve the history of finished messages when their journal is compacted or deleted. A trace file
 /// has the journal format without message content (`TraceFilter`), so one scanner reads both. Age and size are limited.
-package final class History: Sendable {
+package final class TraceFiles: Sendable {
     package struct Limits: Hashable, Sendable {
         package var age = Duration.days(7)
         package var size = ByteCount.gibibytes(1)
@@ -55,7 +55,7 @@ package final class History: Sendable {
         bound()
     }
 
-    /// Writes the whole trace as one file. Returns false if the journal has a checkpoint: only a `HistoryPart` keeps frame offsets.
+    /// Writes the whole trace as one file. Returns false if the journal has a checkpoint: only a `TracePart` keeps frame offsets.
     private func keepExtract(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws -> Bool {
         var (extract, filter, hasCheckpoint) = (Extract(journal: journal), filter(for: file), false)
         var start: (offset: UInt64, epoch: UInt64) = (0, 0)
@@ -64,7 +64,7 @@ package final class History: Sendable {
             (extract, start) = (draft.extract, (draft.end, draft.epoch))
         }
         var unconfirmed = UnconfirmedAccepts()
-        try scanHistory(of: journal, in: file.file, from: start.offset, epoch: start.epoch) { frame in
+        try scanTraceFrames(of: journal, in: file.file, from: start.offset, epoch: start.epoch) { frame in
             unconfirmed.add(frame, traceSize: extract.bytes.count)
             if case .checkpoint = frame.record { hasCheckpoint = true }
             if !hasCheckpoint, let record = try filter.record(of: frame) { try extract.add(record, of: frame) }
@@ -75,11 +75,11 @@ package final class History: Sendable {
         return true
     }
 
-    /// Writes the last `HistoryPart` of a compacted journal, whose trace is spread over several files.
+    /// Writes the last `TracePart` of a compacted journal, whose trace is spread over several files.
     private func keepLastPart(_ journal: JournalID, _ file: OpenJournal) throws {
-        var (part, filter) = (HistoryPart.Writer(journal, after: 0), filter(for: file))
+        var (part, filter) = (TracePart.Writer(journal, after: 0), filter(for: file))
         var (end, unconfirmed) = (UInt64(0), UnconfirmedAccepts())
-        try scanHistory(of: journal, in: file.file) { frame in
+        try scanTraceFrames(of: journal, in: file.file) { frame in
             unconfirmed.add(frame, traceSize: part.size)
             if let record = try filter.record(of: frame) { try part.add(record, of: frame) }
             end = frame.end
@@ -107,10 +107,10 @@ package final class History: Sendable {
         // All parts share one filter, since an outcome can be in a later part than its accept.
         var filter = TraceFilter(erasures: erasures)
         for name in names {
-            guard let file = try History.open("\(directory.historyPath)/\(name)") else { continue }
+            guard let file = try TraceFiles.open("\(directory.historyPath)/\(name)") else { continue }
             let isExtract = name == "\(journal).journal"
-            var (extract, part) = (Extract(journal: journal), HistoryPart.Writer(journal, after: 0))
-            try scanHistory(of: journal, in: file) { frame in
+            var (extract, part) = (Extract(journal: journal), TracePart.Writer(journal, after: 0))
+            try scanTraceFrames(of: journal, in: file) { frame in
                 guard let record = try filter.record(of: frame) else { return }
                 if isExtract { try extract.add(record, of: frame) } else { try part.add(record, of: frame) }
             }
@@ -164,7 +164,7 @@ package final class History: Sendable {
     func trace(_ id: MessageID, until end: Instant = .distantFuture) -> Trace? {
         var builder = TraceBuilder(id, node: directory.replica.node)
         var files: [(journal: JournalID, paths: [String])] = []
-        log.catchingHistoryFailure { files = try History.files(in: directory) }
+        log.catchingHistoryFailure { files = try TraceFiles.files(in: directory) }
         for (journal, paths) in files {
             // A journal opened after the message was accepted contains it only if the message was recovered from a damaged journal.
             guard journal.ulid < id.ulid || !builder.isFound else { break }
@@ -174,8 +174,8 @@ package final class History: Sendable {
                 var (next, redaction) = (builder, FrameRedaction(erasures))
                 next.begin(journal)
                 log.catchingHistoryFailure {
-                    guard let file = try History.open(path) else { return }
-                    try scanHistory(of: journal, in: file) { original in
+                    guard let file = try TraceFiles.open(path) else { return }
+                    try scanTraceFrames(of: journal, in: file) { original in
                         var frame = original
                         // Redact while reading, so that an erasure takes effect before the files are rewritten.
                         if frame.record.messages.contains(id) { frame.record = redaction.redacted(frame.record) }
@@ -190,12 +190,12 @@ package final class History: Sendable {
         return builder.finish()
     }
 
-    /// The files that hold each journal's frames, oldest first: any `HistoryPart`s, then the journal or its final trace file.
+    /// The files that hold each journal's frames, oldest first: any `TracePart`s, then the journal or its final trace file.
     static func files(in directory: DataDirectory) throws -> [(journal: JournalID, paths: [String])] {
         // List the journals first, so that one deleted meanwhile appears among the trace files.
         let journals = try directory.journals()
         let names = try directoryEntries(directory.historyPath)
-        var paths = Dictionary(grouping: HistoryPart.all(among: names, in: directory), by: \.journal)
+        var paths = Dictionary(grouping: TracePart.all(among: names, in: directory), by: \.journal)
             .mapValues { $0.map(\.path) }
         for journal in journals { paths[journal, default: []].append(directory.journalPath(journal)) }
         for name in names where name.hasSuffix(".journal") {

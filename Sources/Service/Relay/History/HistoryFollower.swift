@@ -74,7 +74,7 @@ package final class HistoryFollower: Sendable {
     }
 
     /// - Parameter traces: The trace files. The history thread prunes them too, since an idle node has no writes to trigger that.
-    func start(with host: NodeHost, traces: History) {
+    func start(with host: NodeHost, traces: TraceFiles) {
         let loop = host.loop
         let journals: @Sendable () -> HistoryReader.Journals = {
             let answer = Mailbox<HistoryReader.Journals>()
@@ -178,7 +178,7 @@ package final class HistoryFollower: Sendable {
             inbox.put(
                 .run { [history] writer in
                     let result = Result { () throws(DatabaseError) in try work(writer) }
-                    if case .failure(let error) = result { history.noteDamage(error) }
+                    if case .failure(let error) = result { history.recordDamage(error) }
                     continuation.resume(returning: result)
                 })
         }
@@ -192,7 +192,7 @@ package final class HistoryFollower: Sendable {
                     try history.publishComplaints(of: MailHistory.day(of: message.ulid.time))
                 } catch {
                     log.historyFailed(error)
-                    history.noteDamage(error)
+                    history.recordDamage(error)
                 }
             })
     }
@@ -222,7 +222,7 @@ package final class HistoryFollower: Sendable {
 
     // MARK: The thread
 
-    private func run(_ journals: () -> HistoryReader.Journals, _ traces: History) {
+    private func run(_ journals: () -> HistoryReader.Journals, _ traces: TraceFiles) {
         // Lowers the priority of this thread only.
         _ = baton_yield_to_others()
         var reader: HistoryReader?
@@ -257,7 +257,7 @@ package final class HistoryFollower: Sendable {
                 // A new reader rereads uncommitted frames. Retry at once if a damaged file can be quarantined, else in a minute.
                 reader = nil
                 log.historyFailed(error)
-                history.noteDamage(error)
+                history.recordDamage(error)
                 if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
             upkeep.run(limits, reader?.writer, health: upkeepHealth)

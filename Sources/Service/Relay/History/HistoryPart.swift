@@ -7,18 +7,18 @@ internal import Primitives
 ///
 /// It holds, without content, the frames since the previous compaction and all earlier frames of the messages that this compaction
 /// drops. Together, the parts hold all frames in order. The last file with a message's `accept` has all its frames.
-struct HistoryPart: Sendable {
+struct TracePart: Sendable {
     let journal: JournalID
     let end: UInt64
     let path: String
 
     /// The parts among these file names, by journal and then oldest first.
-    static func all(among names: [String], in directory: DataDirectory) -> [HistoryPart] {
+    static func all(among names: [String], in directory: DataDirectory) -> [TracePart] {
         names.compactMap { name in
             let pieces = name.utf8.split(separator: UInt8(ascii: ".")).map { Substring($0) }
             guard pieces.count == 3, pieces[2] == "journal", let id = ULID(text: pieces[0]), let end = UInt64(pieces[1])
             else { return nil }
-            return HistoryPart(journal: JournalID(id), end: end, path: "\(directory.historyPath)/\(name)")
+            return TracePart(journal: JournalID(id), end: end, path: "\(directory.historyPath)/\(name)")
         }.sorted { ($0.journal, $0.end) < ($1.journal, $1.end) }
     }
 
@@ -71,8 +71,8 @@ struct HistoryPart: Sendable {
     }
 }
 
-/// Visits the intact frames of a journal or trace file. Frames of a `HistoryPart` get their original journal offsets.
-func scanHistory(
+/// Visits the intact frames of a journal or trace file. Frames of a `TracePart` get their original journal offsets.
+func scanTraceFrames(
     of journal: JournalID, in file: OpenFile, from start: UInt64 = 0, epoch: UInt64 = 0,
     _ visit: (ScannedFrame) throws -> Void
 ) throws {

@@ -48,7 +48,7 @@ final class HistoryReader {
         let live = Set(journals.map(\.id))
         drafts.discardAll(but: live)
         let names = try history.fileNames()
-        let parts = HistoryPart.all(among: names, in: directory)
+        let parts = TracePart.all(among: names, in: directory)
         let traces = names.filter { $0.hasSuffix(".journal") }
             .compactMap { ULID(text: $0.dropLast(8)).map(JournalID.init) }.filter { !live.contains($0) }
         for part in parts { try readPart(part) }
@@ -65,7 +65,7 @@ final class HistoryReader {
         try withFile(of: journal, at: directory.journalPath(journal)) { file in
             if position.offset < file.layout.tail {
                 guard try !hasUnreadPart(journal, after: position.offset) else { return }
-                // The `HistoryPart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
+                // The `TracePart` with these compacted frames has expired. Skip to the next frame that is still in the journal.
                 position.offset = file.layout.stored(position.offset..<file.layout.tail + 1)[0].range.lowerBound
             }
             let length = min(try file.size, committed)
@@ -104,13 +104,13 @@ final class HistoryReader {
         move(journal, to: end)
     }
 
-    /// Reads from a `HistoryPart` the frames that compaction removed from the journal before this reader reached them.
-    private func readPart(_ part: HistoryPart) throws(DatabaseError) {
+    /// Reads from a `TracePart` the frames that compaction removed from the journal before this reader reached them.
+    private func readPart(_ part: TracePart) throws(DatabaseError) {
         var position = try position(of: part.journal)
         guard part.end > position.offset else { return }
         drafts.discard(part.journal)
         do {
-            try scanHistory(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
+            try scanTraceFrames(of: part.journal, in: try OpenFile.waitingForDescriptor(part.path, .read)) { frame in
                 guard frame.offset >= position.offset, position.advance(to: frame) else { return }
                 try unlessQuarantined(frame) {
                     try writer.read(
@@ -145,7 +145,7 @@ final class HistoryReader {
 
     /// Whether a compaction has happened since the parts were listed.
     private func hasUnreadPart(_ journal: JournalID, after offset: UInt64) throws(DatabaseError) -> Bool {
-        HistoryPart.all(among: try history.fileNames(), in: directory)
+        TracePart.all(among: try history.fileNames(), in: directory)
             .contains { $0.journal == journal && $0.end > offset }
     }
 
@@ -154,7 +154,7 @@ final class HistoryReader {
     ) throws(DatabaseError) {
         do {
             // If the journal has just been deleted, the next pass reads its trace file.
-            if let file = try History.open(path) { try read(OpenJournal(journal, file)) }
+            if let file = try TraceFiles.open(path) { try read(OpenJournal(journal, file)) }
         } catch let error as DatabaseError {
             throw error
         } catch {

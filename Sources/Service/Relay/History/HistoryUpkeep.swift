@@ -76,7 +76,7 @@ final class HistoryUpkeep: Sendable {
         func attempt(_ work: () throws(DatabaseError) -> Void) {
             guard case .failure(let error) = health.observe(work) else { return }
             log.historyFailed(error)
-            history.noteDamage(error)
+            history.recordDamage(error)
             schedule.withLock { $0.tidyAt = now + HistoryUpkeep.interval }
         }
         if isBoundDue { attempt { () throws(DatabaseError) in try bound(limits, writer) } }

@@ -64,7 +64,7 @@ package final class NodeHost: @unchecked Sendable {
     let keys = SendingKeys()
     var credentials: ClusterCredentials?
     lazy var questions = PeerQuestions(self)
-    lazy var claims = RequestClaimHost(self)
+    lazy var requestClaims = RequestClaimHost(self)
     private lazy var clock = ClockWatch(self)
 
     private var effects: [NodeEffect] = []
@@ -275,7 +275,7 @@ package final class NodeHost: @unchecked Sendable {
     // MARK: Log and events
 
     /// Queues a log entry without adding it to the event ring.
-    func note(_ entry: LogWriter.Entry) { logEntries.append(entry) }
+    func queueLogEntry(_ entry: LogWriter.Entry) { logEntries.append(entry) }
 
     /// Logs an event, and adds it to the event ring.
     func log(_ event: StaticString, _ level: LogWriter.Level = .info, _ fields: [LogWriter.Field] = []) {
@@ -285,7 +285,7 @@ package final class NodeHost: @unchecked Sendable {
 
     @inline(__always)
     func publish(_ note: Note) {
-        logEntries.append(.note(note, Clock.wall()))
+        logEntries.append(.nodeEvent(note, Clock.wall()))
         events.add(note)
     }
 

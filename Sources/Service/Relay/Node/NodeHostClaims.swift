@@ -3,12 +3,12 @@ internal import Node
 internal import Primitives
 
 extension NodeHost {
-    private static let claimRetries = 20
+    private static let deliveryReportRetries = 20
 
     /// Applies delivery reports to mail that is kept for resending. Returns once the frames are committed. Call it on the loop.
     func settle(_ claims: [DeliveryClaim]) async -> [KeptVerdict] {
         var verdicts = claims.map { _ in KeptVerdict.tryAgain }
-        for round in 0...NodeHost.claimRetries where verdicts.contains(.tryAgain) && !isStopped {
+        for round in 0...NodeHost.deliveryReportRetries where verdicts.contains(.tryAgain) && !isStopped {
             // Most causes of `.tryAgain`, such as an uncommitted frame or a takeover, last only milliseconds.
             if round > 0, await (try? loop.sleep(until: Clock.instant() + .milliseconds(50))) == nil { break }
             var local: [Int] = []

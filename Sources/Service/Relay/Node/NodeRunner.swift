@@ -26,7 +26,7 @@ package final class NodeRunner: Sendable {
         package var logDescriptor: CInt = STDOUT_FILENO
         /// How many bytes of a journal file are zero-filled at a time.
         package var zeroedAhead = ByteCount(bytes: JournalFile.chunk)
-        package var history = History.Limits()
+        package var traceLimits = TraceFiles.Limits()
         /// The software version announced to peers.
         package var version = ""
         /// Whether to install a handler for fatal signals. Only one node per process can do so.
@@ -70,8 +70,8 @@ package final class NodeRunner: Sendable {
         let tracer = WorkThread("traces")
         workers = [reader, background, loginWorker, tracer]
         mail = HistoryFollower(configuration, directory, quarantine, log)
-        let history = History(
-            directory: directory, limits: options.history, erasures: mail.erasures, drafts: mail.drafts,
+        let history = TraceFiles(
+            directory: directory, limits: options.traceLimits, erasures: mail.erasures, drafts: mail.drafts,
             quarantine: quarantine, log: log,
             keepsSubjects: { [mail] in mail.keepsSubjects })
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
@@ -83,8 +83,8 @@ package final class NodeRunner: Sendable {
             directory: directory, ledger: found.ledger, made: found.made, files: JournalFiles(),
             chunk: options.zeroedAhead.bytes,
             helpers: DiskThread.Helpers(
-                reader: reader, background: background, keepHistory: { history.keep($0, $1) },
-                traceFilter: { history.filter(for: $0) }, boundHistory: { history.bound() },
+                reader: reader, background: background, saveTraces: { history.keep($0, $1) },
+                traceFilter: { history.filter(for: $0) }, trimTraces: { history.bound() },
                 report: { events in loop.post { _ in relay.value?.feed(events) } }, broken: options.diskBroke))
         for (journal, file, length) in found.journals { disk.adopt(journal, file, length: length) }
         let host = NodeHost(
@@ -115,7 +115,7 @@ package final class NodeRunner: Sendable {
                     try feedbackSettings(configuration), directory: directory, mail: mail,
                     quarantine: quarantine, log: log),
                 tracer: tracer,
-                history: history,
+                traceFiles: history,
                 configuration: configuration, directory: directory))
         try loop.start()
         loop.post { [health = handle.health] loop in health.sample(on: loop) }
@@ -167,7 +167,7 @@ package final class NodeRunner: Sendable {
             host.hourly?.start()
             host.start()
             host.credentials?.start()
-            host.mail?.start(with: host, traces: handle.history)
+            host.mail?.start(with: host, traces: handle.traceFiles)
             handle.deliveries.startTokenRenewal()
             host.dialGossipedPeers()
             host.describe(gossip.merging(["address": host.peers?.advertised ?? "", "version": options.version]) { $1 })

@@ -147,7 +147,8 @@ final class PeerQuestions {
         answering += 1
         memory.begin(ask.id, at: now)
         host.loop.spawnLocal {
-            var known = await self.host.claims.answer(ask.what, from: peer) ?? self.host.hourly?.answer(peer: ask.what)
+            var known =
+                await self.host.requestClaims.answer(ask.what, from: peer) ?? self.host.hourly?.answer(peer: ask.what)
             if known == nil { known = RecordsBarrier.answer(ask.what, from: peer, self.host) }
             if known == nil { known = await PeerLookups.answer(ask.what, from: self.host.store?.suppressions) }
             let answer = if let known { known } else { await answerer(ask.what, peer) }

@@ -34,7 +34,7 @@ package final class RelayHandle: @unchecked Sendable {
     private let tracer: WorkThread
     /// A trace is abandoned after this long, because its caller has timed out by then.
     private static let traceTimeout = Duration.seconds(25)
-    let history: History
+    let traceFiles: TraceFiles
     let certificateWatch = Mutex(CertificateWatch())
     /// Why the last reload was refused; nil if it succeeded.
     private let refusedReload = Mutex<String?>(nil)
@@ -51,7 +51,7 @@ package final class RelayHandle: @unchecked Sendable {
         var deliveries: Deliveries
         var feedback: FeedbackRecorder
         var tracer: WorkThread
-        var history: History
+        var traceFiles: TraceFiles
         var configuration: Configuration
         var directory: DataDirectory
     }
@@ -70,12 +70,12 @@ package final class RelayHandle: @unchecked Sendable {
         server = parts.server
         deliveries = parts.deliveries
         tracer = parts.tracer
-        history = parts.history
+        traceFiles = parts.traceFiles
         configuration = parts.configuration
         inForce = Mutex(parts.configuration)
         lastRead = Mutex(parts.configuration)
         directory = parts.directory
-        pipeline.activity.reportDeferrals { [weak self] in self?.noteDeferral($0) }
+        pipeline.activity.reportDeferrals { [weak self] in self?.recordDeferral($0) }
     }
 
     package var presentConfiguration: Configuration { inForce.withLock { $0 } }
@@ -99,7 +99,7 @@ package final class RelayHandle: @unchecked Sendable {
         events.add(event, fields)
     }
 
-    private func noteDeferral(_ rejection: Rejection) {
+    private func recordDeferral(_ rejection: Rejection) {
         loop.post { [host, pipeline] _ in
             guard !pipeline.isDraining else { return }
             host.borrow {
@@ -174,7 +174,7 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Builds a message's trace from the journals and the history; nil if this node has no record of it.
     package func trace(_ id: MessageID) async -> Trace? {
-        let (history, end) = (history, Clock.instant() + RelayHandle.traceTimeout)
+        let (history, end) = (traceFiles, Clock.instant() + RelayHandle.traceTimeout)
         return await tracer.run { history.trace(id, until: end) }
     }
 

@@ -75,11 +75,11 @@ extension RelayHandle {
     /// Acquires a cluster-wide lock on `name`, held until `release`. Returns nil if another holder did not finish in time.
     ///
     /// - Parameter voters: The nodes to ask in a large cluster; nil for a majority of all nodes.
-    package func claim(_ name: String, among voters: [ReplicaID]? = nil) async -> RequestClaim? {
-        await onLoopAsync { await $0.claims.acquire(name, among: voters) }
+    package func claimRequest(_ name: String, among voters: [ReplicaID]? = nil) async -> RequestClaim? {
+        await onLoopAsync { await $0.requestClaims.acquire(name, among: voters) }
     }
 
-    package func release(_ claim: RequestClaim) { host.loop.post { [host] _ in host.claims.release(claim) } }
+    package func release(_ claim: RequestClaim) { host.loop.post { [host] _ in host.requestClaims.release(claim) } }
 
     package func isStoreCurrent() async -> Bool { await onLoop { [host] in host.store?.isCurrent ?? false } }
 

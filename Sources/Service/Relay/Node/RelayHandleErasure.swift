@@ -7,7 +7,7 @@ package import Primitives
 extension RelayHandle {
     /// Removes erased addresses from the trace files. Files that are written later omit them anyway.
     package func redactTracesAndFeedback() async throws(DatabaseError) {
-        let history = history
+        let history = traceFiles
         // Redact on the thread that writes trace files, one journal at a time so that compaction can run in between.
         for (journal, names) in try await run(on: host.disk.helpers.background, { try history.filesToRedact() }) {
             try await run(on: host.disk.helpers.background) { try history.redact(journal, names) }

@@ -39,7 +39,7 @@ extension DiskThread {
         let (journal, tail) = (compaction.journal, compaction.checkpoint.upperBound)
         var needed: UInt64 = 0
         do {
-            var part = HistoryPart.Writer(journal, after: source.layout.tail)
+            var part = TracePart.Writer(journal, after: source.layout.tail)
             var filter = helpers.traceFilter(source)
             let plan = try CompactionPlan(
                 journal, checkpoint: compaction.checkpoint, read: { try source.read(at: $0, count: $1) },
@@ -74,9 +74,10 @@ extension DiskThread {
         switch result {
         case .written(let rewrite, let end): try install(rewrite, writtenTo: end, compaction)
         case .needsRoom(let needed, let reason):
-            noteFull()
+            markFull()
             // Compaction frees more space than it needs, so it may use the disk reserve if that is enough to complete it.
-            guard let space = noteSpace(), needed <= space.free.bytes + reserve.held, reserve.release(bytes: needed)
+            guard let space = reportFreeSpace(), needed <= space.free.bytes + reserve.held,
+                reserve.release(bytes: needed)
             else { return answer(journal, upTo: 0, failure: reason) }
             compact(journal, checkpoint: compaction.checkpoint, end: compaction.end)
         case .failed(let reason): answer(journal, upTo: 0, failure: reason)
@@ -97,16 +98,16 @@ extension DiskThread {
         }
         adopt(journal, try rewrite.install(in: directory), length: compaction.end)
         // Closing the old file frees its blocks, which can take long.
-        helpers.background.begin { [helpers] in withExtendedLifetime(rewrite) { helpers.boundHistory() } }
+        helpers.background.begin { [helpers] in withExtendedLifetime(rewrite) { helpers.trimTraces() } }
         answer(journal, upTo: compaction.checkpoint.upperBound)
     }
 
     private func answer(_ journal: JournalID, upTo end: UInt64, failure: String? = nil) {
-        note(.compacted(journal, upTo: end, failure: failure))
+        queueEvent(.compacted(journal, upTo: end, failure: failure))
     }
 
     /// Records that the journal has grown, so that a running compaction also copies the new frames.
-    func noteWritten(_ journal: JournalID, upTo end: UInt64) {
+    func recordGrowth(_ journal: JournalID, upTo end: UInt64) {
         if let known = compactions[journal]?.end { compactions[journal]?.end = max(known, end) }
     }
 }

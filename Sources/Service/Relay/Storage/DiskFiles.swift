@@ -54,7 +54,7 @@ extension DiskThread {
         compactions[journal]?.isObsolete = true
         guard let file = files[journal] else { return }
         deleting[journal] = false
-        let keepHistory = helpers.keepHistory
+        let keepHistory = helpers.saveTraces
         helpers.background.begin { keepHistory(journal, file) }
         removeFile(of: journal)
     }
@@ -113,7 +113,7 @@ extension DiskThread {
                 reportIfSlow()
             } catch {
                 guard error.isDiskFull else { throw error }
-                noteFull()
+                markFull()
                 guard let journal = job.journal else {
                     waiting.append(job)
                     continue
@@ -142,10 +142,10 @@ extension DiskThread {
         switch request {
         case .cut(let journal, let length, let mark):
             try cut(journal, to: length)
-            note(.cluster(.stored(journal, through: mark)))
+            queueEvent(.cluster(.stored(journal, through: mark)))
         case .writeWithGaps(let journal, let offset, let bytes, let mark):
             try writeWithGaps(bytes, to: journal, at: offset)
-            note(.cluster(.stored(journal, through: mark)))
+            queueEvent(.cluster(.stored(journal, through: mark)))
         case .compact(let journal, let checkpoint, let end): compact(journal, checkpoint: checkpoint, end: end)
         case .read(let request): read(request)
         case .scan(let journal, let scan, let end): self.scan(journal, scan, upTo: end)
@@ -153,13 +153,13 @@ extension DiskThread {
         case .rescue(let journal): try rescue(journal)
         case .storeProgress(let progress):
             try withReserve { () throws(FileError) in try directory.store(progress) }
-            note(.cluster(.progressStored))
+            queueEvent(.cluster(.progressStored))
         case .storeRecords(let records, let offset, let version):
             try withReserve { () throws(FileError) in try directory.storeRecords(records, at: offset) }
-            note(.recordsStored(version: version))
+            queueEvent(.recordsStored(version: version))
         case .markDisk(let version):
             try withReserve { () throws(FileError) in try directory.mark(version: version) }
-            note(.diskMarked(version: version))
+            queueEvent(.diskMarked(version: version))
         case .storePromise, .write, .entomb, .forgetTombstone, .damaged, .whole: break
         }
     }

@@ -23,11 +23,11 @@ final class DiskThread: @unchecked Sendable {
         /// Saves traces, compacts journals, deletes files and creates the spare file.
         var background: WorkThread
         /// Saves the traces of a retired journal's messages. Called on the background thread.
-        var keepHistory: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
+        var saveTraces: @Sendable (JournalID, OpenJournal) -> Void = { _, _ in }
         /// Selects what the history keeps of a journal that is compacted. Called on the background thread.
         var traceFilter: @Sendable (OpenJournal) -> TraceFilter = { _ in TraceFilter() }
         /// Enforces the history's limits after a compaction has added to it; on the background thread.
-        var boundHistory: @Sendable () -> Void = {}
+        var trimTraces: @Sendable () -> Void = {}
         /// Passes events to the node. Called on the disk thread and the reader thread.
         var report: @Sendable ([NodeEvent]) -> Void
         /// Called on the disk thread for any error other than a full disk. It returns only in tests.
@@ -105,7 +105,7 @@ final class DiskThread: @unchecked Sendable {
 
     private func run() {
         // Report free space first, because the node accepts no mail until it has received that report.
-        noteSpace()
+        reportFreeSpace()
         reportEvents()
         removeLeftovers()
         var batch: [Job] = []
@@ -124,15 +124,15 @@ final class DiskThread: @unchecked Sendable {
     func checkSpace() {
         for journal in failedDeletions { removeFile(of: journal) }
         failedDeletions = []
-        guard let space = noteSpace() else { return }
+        guard let space = reportFreeSpace() else { return }
         reserve.refill(free: space.free.bytes)
         makeSpare(free: space.free.bytes)
-        // Lets `noteFull` report a full disk again.
+        // Lets `markFull` report a full disk again.
         isFull = false
     }
 
     @discardableResult
-    func noteSpace() -> DiskSpace? {
+    func reportFreeSpace() -> DiskSpace? {
         guard let space = DiskSpace(at: directory.path) else { return nil }
         events.append(.diskSpace(free: space.free, total: space.total))
         return space
@@ -152,9 +152,9 @@ final class DiskThread: @unchecked Sendable {
         for (journal, mark) in marks { events.append(.cluster(.stored(journal, through: mark))) }
     }
 
-    func note(_ event: NodeEvent) { events.append(event) }
+    func queueEvent(_ event: NodeEvent) { events.append(event) }
 
-    func noteFull() {
+    func markFull() {
         if !isFull { events.append(.diskFull) }
         isFull = true
     }
@@ -164,7 +164,7 @@ final class DiskThread: @unchecked Sendable {
         let now = Clock.instant()
         guard now - respondedAt > .milliseconds(500) else { return }
         respondedAt = now
-        noteSpace()
+        reportFreeSpace()
         reportEvents()
     }
 
@@ -222,7 +222,7 @@ final class DiskThread: @unchecked Sendable {
     /// Returns jobs that hit a full disk to the front of the queue, and blocks their journals.
     func putBack(_ jobs: [Job]) {
         guard !jobs.isEmpty else { return }
-        noteFull()
+        markFull()
         for job in jobs { if let journal = job.journal { blocked.insert(journal) } }
         queue.insert(contentsOf: jobs, at: 0)
     }

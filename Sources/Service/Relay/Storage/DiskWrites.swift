@@ -51,7 +51,7 @@ extension DiskThread {
             guard error.isDiskFull else { throw error }
             return putBack(step)
         }
-        if !compactions.isEmpty { for run in runs { noteWritten(run.journal, upTo: run.end) } }
+        if !compactions.isEmpty { for run in runs { recordGrowth(run.journal, upTo: run.end) } }
         let took = Clock.instant() - began
         syncTimes.withLock { $0.record(took) }
         stepStored()
@@ -80,7 +80,7 @@ extension DiskThread {
             let room = try withReserve { () throws(FileError) in
                 try open[run.journal]?.grow(upTo: run.end, chunk: chunk, forWriteOf: run.end - run.start)
             }
-            if room == .enough { checkSpace() } else { noteFull() }
+            if room == .enough { checkSpace() } else { markFull() }
         } catch {
             guard error.isDiskFull else { throw error }
             blocked.insert(run.journal)
@@ -158,7 +158,7 @@ extension DiskThread {
         guard open[journal] != nil else { throw FileError("write", directory.journalPath(journal), code: ENOENT) }
         let (extents, end) = extents(of: bytes, in: journal, at: offset)
         try withReserve { () throws(FileError) in try open[journal]?.write(extents, end: end) }
-        noteWritten(journal, upTo: end)
+        recordGrowth(journal, upTo: end)
     }
 
     // MARK: New files
@@ -216,7 +216,7 @@ extension DiskThread {
         }
         open[journal] = made
         files.set(journal, made.file)
-        if let space = noteSpace() { makeSpare(free: space.free.bytes) }
+        if let space = reportFreeSpace() { makeSpare(free: space.free.bytes) }
     }
 }
 

@@ -9,7 +9,7 @@ internal import Synchronization
 /// Connects `RequestClaims` to the peers, the clock and the stored responses. Confined to the loop.
 final class RequestClaimHost: PeerLiveness {
     private unowned let host: NodeHost
-    private var claims = RequestClaims(seed: .random(in: 0 ... .max))
+    private var requestClaims = RequestClaims(seed: .random(in: 0 ... .max))
     private var waiters: [Int: CheckedContinuation<RequestClaim?, Never>] = [:]
     private var lastRequestID = 0
 
@@ -25,26 +25,26 @@ final class RequestClaimHost: PeerLiveness {
         let request = RequestClaims.Request(id: lastRequestID, name: name, among: voters, at: now)
         return await withCheckedContinuation { waiter in
             waiters[request.id] = waiter
-            perform(claims.acquire(request, self, at: now))
+            perform(requestClaims.acquire(request, self, at: now))
         }
     }
 
-    func release(_ claim: RequestClaim) { perform(claims.release(claim)) }
+    func release(_ claim: RequestClaim) { perform(requestClaims.release(claim)) }
 
     /// Responds to a claim message. Returns nil for any other request.
     func answer(_ request: [UInt8], from peer: ReplicaID) async -> [UInt8]? {
-        guard let message = ClaimMessage(request) else { return nil }
+        guard let message = RequestClaimMessage(request) else { return nil }
         if message.isRelease {
-            claims.revoke(message)
-            return ClaimMessage.releaseResponse
+            requestClaims.revoke(message)
+            return RequestClaimMessage.releaseResponse
         }
-        let isGranted = claims.grant(message, to: peer, self, at: Clock.instant())
+        let isGranted = requestClaims.grant(message, to: peer, self, at: Clock.instant())
         // Read only after granting: the previous holder stored its response on a majority before it released the claim.
         let stored = await host.stores.withLock { $0[.requests] }?.read { file throws(DatabaseError) in
             try file.entries([message.name], in: StoredResponse.collection).filter { $0.isVisible(at: Clock.wall()) }
         }
         // The error can be dropped here, because the store logs it and `baton status` reports it.
-        return ClaimVote(isGranted: isGranted, stored: try? stored?.get().first).encoded
+        return RequestClaimVote(isGranted: isGranted, stored: try? stored?.get().first).encoded
     }
 
     private func perform(_ actions: [RequestClaims.Action]) {
@@ -56,14 +56,14 @@ final class RequestClaimHost: PeerLiveness {
             case .requestVote(let message, let voter):
                 host.loop.spawnLocal {
                     let response = await host.questions.ask(voter, message.encoded, timeout: timeout)
-                    self.perform(self.claims.count(response.map(ClaimVote.init), on: message))
+                    self.perform(self.requestClaims.count(response.map(RequestClaimVote.init), on: message))
                 }
             case .sendRelease(let message, let voter):
                 host.loop.spawnLocal { _ = await host.questions.ask(voter, message.encoded, timeout: timeout) }
             case .retry(let request, let delay):
                 host.loop.spawnLocal {
                     guard await host.pause(delay) else { return self.perform([.finish(request, nil)]) }
-                    self.perform(self.claims.acquire(request, self, at: Clock.instant()))
+                    self.perform(self.requestClaims.acquire(request, self, at: Clock.instant()))
                 }
             case .finish(let request, let claim): waiters.removeValue(forKey: request.id)?.resume(returning: claim)
             }

@@ -238,7 +238,7 @@ struct HistoryTests {
         _ bench: Bench, _ limits: MailHistory.Limits = .init(), after days: Int64, pressure: () -> MailHistory.Pressure
     ) throws -> [MailHistory.DropReason] {
         var reasons: [MailHistory.DropReason] = []
-        try bench.history.bound(
+        try bench.history.enforceLimits(
             limits, now: bench.start + .days(days), pressure: pressure, close: { _ in }, dropped: { reasons.append($1) }
         )
         return reasons
@@ -329,7 +329,7 @@ struct HistoryTests {
         let bench = try bench()
         try bench.read()
         let writer = try HistoryWriter(bench.history, classifier: .standard)
-        for _ in 0..<2 { try writer.complained(bench.id(1), by: "ANN@example.net") }
+        for _ in 0..<2 { try writer.recordComplaint(bench.id(1), by: "ANN@example.net") }
         #expect(try bench.find { $0.isComplaint = true }.map(\.address) == ["ann@example.net"])
         #expect(try bench.report(.provider).groups["other"]?.complained == 1)
     }

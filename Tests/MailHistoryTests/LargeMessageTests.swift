@@ -17,7 +17,7 @@ struct LargeMessageTests {
         try bench.read()
         let rows = try bench.history.find([id.ulid], recipients: [id.ulid: [0, 11_999]])
         #expect(rows.map(\.local) == ["r11999", "r0"])
-        try HistoryWriter(bench.history, classifier: .standard).complained(id, by: "r7@example.net")
+        try HistoryWriter(bench.history, classifier: .standard).recordComplaint(id, by: "r7@example.net")
         let complaints = try bench.find { $0.isComplaint = true }
         #expect(complaints.map(\.id) == [id] && complaints.map(\.recipient) == [7])
     }

@@ -190,7 +190,7 @@ struct RelayTLSTests {
             await #expect(throws: TLSConfigurationError.self) {
                 _ = try await runner.handle.reload(changed)
             }
-            runner.handle.reloadRefused("live.key: not the key")
+            runner.handle.recordFailedReload("live.key: not the key")
             #expect(await runner.handle.status().problems.contains { $0.name == "reload-refused" })
             try await TestClient(address, on: loop).beginWithTLS(trusting: old)
             try put(new.certificate, new.key)

@@ -188,8 +188,8 @@ struct ReplicationTests {
         let page = StorePage(
             after: LogMark(), requester: 1, sender: 2, through: 5, head: LogMark(session: 2, position: 9), entries: [])
         _ = replication.tick(peers: ["b"])
-        _ = replication.applied(page, from: "b", LogState(cursors: ["b": middle]), at: now)
-        _ = replication.received(.status(head: middle, held: LogMark()), from: "b", at: now)
+        _ = replication.handleAppliedPage(page, from: "b", LogState(cursors: ["b": middle]), at: now)
+        _ = replication.handleMessage(.status(head: middle, held: LogMark()), from: "b", at: now)
         #expect(replication.caughtUp.isEmpty)
     }
 

@@ -71,7 +71,7 @@ package enum Output {
     package static func environment(_ name: String) -> String? { getenv(name).map { String(cString: $0) } }
 
     /// Updates a progress counter on standard error, if that is a terminal.
-    package static func progress(_ done: Int, of all: Int) {
+    package static func showProgress(_ done: Int, of all: Int) {
         guard isatty(STDERR_FILENO) == 1 else { return }
         writeUnescaped(Array("\r\(grouped(done)) of \(grouped(all))\(done == all ? "\n" : "")".utf8), to: STDERR_FILENO)
     }

@@ -2,7 +2,7 @@ internal import CLinux
 internal import EventLoop
 internal import Glibc
 
-/// A non-blocking connection of `baton send` or `baton sink`. Subclasses override `received` and append to `output`.
+/// A non-blocking connection of `baton send` or `baton sink`. Subclasses override `consumeInput` and append to `output`.
 class BufferedSocket: WatchedDescriptor {
     unowned let loop: CallbackLoop
     /// Bytes waiting to be sent by `flush`.
@@ -12,7 +12,7 @@ class BufferedSocket: WatchedDescriptor {
     private(set) var isClosed = false
     private var sent = 0
     private var isWatchingOutput = false
-    /// Input that `received` has not consumed yet, such as half a line.
+    /// Input that `consumeInput` has not consumed yet, such as half a line.
     private var rest: [UInt8] = []
     /// Nil without TLS.
     private(set) var tls: TLSStream?
@@ -30,12 +30,12 @@ class BufferedSocket: WatchedDescriptor {
     }
 
     /// Handles input and returns how many bytes it consumed. The rest is passed again when more arrives.
-    func received(_ bytes: UnsafeRawBufferPointer) -> Int { bytes.count }
+    func consumeInput(_ bytes: UnsafeRawBufferPointer) -> Int { bytes.count }
 
     /// Called when the peer closes the connection or it fails. `why` is shown to the user.
-    func lost(_ why: String) {}
+    func handleDisconnect(_ why: String) {}
 
-    final override func readable() {
+    final override func handleReadable() {
         tls?.note(hasInput: true)
         if isInHandshake { return continueHandshake() }
         // A closed or failed connection is detected by this read.
@@ -49,11 +49,11 @@ class BufferedSocket: WatchedDescriptor {
         }
         if rest.isEmpty {
             let bytes = UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count])
-            let taken = received(bytes)
+            let taken = consumeInput(bytes)
             if taken < count, !isClosed { rest.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[taken...])) }
         } else {
             rest.append(contentsOf: UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count]))
-            let taken = rest.withUnsafeBytes { received($0) }
+            let taken = rest.withUnsafeBytes { consumeInput($0) }
             rest.removeFirst(min(taken, rest.count))
         }
     }
@@ -73,7 +73,7 @@ class BufferedSocket: WatchedDescriptor {
 
     private func end(_ why: String) {
         close()
-        lost(why)
+        handleDisconnect(why)
     }
 
     /// Starts a client handshake on a plaintext connection. Output waits until the handshake is complete.
@@ -97,7 +97,7 @@ class BufferedSocket: WatchedDescriptor {
         }
     }
 
-    override func writable() {
+    override func handleWritable() {
         if isClosed { return }
         tls?.note(hasRoom: true)
         if isInHandshake { return continueHandshake() }

@@ -61,9 +61,9 @@ final class CallbackLoop {
                 let event = events[index]
                 guard let source = sources[Int(event.data.fd)] else { continue }
                 let failed = event.events & (EPOLLERR.rawValue | EPOLLHUP.rawValue) != 0
-                if failed || event.events & EPOLLOUT.rawValue != 0 { source.writable() }
+                if failed || event.events & EPOLLOUT.rawValue != 0 { source.handleWritable() }
                 if failed || event.events & EPOLLIN.rawValue != 0, sources[Int(event.data.fd)] === source {
-                    source.readable()
+                    source.handleReadable()
                 }
             }
             while let work = timers.next(at: now) { work() }
@@ -86,8 +86,8 @@ class WatchedDescriptor {
 
     init(descriptor: Int32) { self.descriptor = descriptor }
 
-    func readable() {}
-    func writable() {}
+    func handleReadable() {}
+    func handleWritable() {}
 }
 
 enum NanosecondClock {

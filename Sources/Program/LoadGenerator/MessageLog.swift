@@ -73,7 +73,7 @@ final class SignalPipe: WatchedDescriptor {
         }
     }
 
-    override func readable() {
+    override func handleReadable() {
         var number: UInt8 = 0
         while read(descriptor, &number, 1) == 1 {
             if Int32(number) == SIGUSR1 { report() } else { stop() }

@@ -57,7 +57,7 @@ final class SendRun {
         for _ in 0..<options.sessions { connect() }
         watchProgress()
         loop.run()
-        for item in retryQueue { settle(item.message, "unsent", reply: "given up") }
+        for item in retryQueue { recordOutcome(item.message, "unsent", reply: "given up") }
         messageLog?.flush()
         statistics.endedAt = NanosecondClock.wall()
     }
@@ -93,12 +93,12 @@ final class SendRun {
     }
 
     /// Parks a session that has nothing to send, until a message is due.
-    func rest(_ session: SendSession) {
+    func park(_ session: SendSession) {
         if session.isIdle { idleSessions.append(session) }
-        setWake()
+        scheduleWakeUp()
     }
 
-    private func setWake() {
+    private func scheduleWakeUp() {
         guard !isWakeSet, !idleSessions.isEmpty else { return }
         var time = retryQueue.first?.from ?? .max
         if !isStopping, !isExhausted { time = min(time, dueAt(nextNumber)) }
@@ -113,13 +113,13 @@ final class SendRun {
                 session.takeNext()
                 session.flush()
             }
-            setWake()
+            scheduleWakeUp()
         }
     }
 
     // MARK: Outcomes
 
-    func accepted(_ transaction: SendSession.Transaction, reply: String) {
+    func recordAcceptance(_ transaction: SendSession.Transaction, reply: String) {
         pending -= 1
         let latency = loop.now - transaction.dotSentAt
         lastAccepted = loop.now
@@ -138,30 +138,30 @@ final class SendRun {
     }
 
     /// Records a rejection, or schedules a retry. The message was certainly not accepted.
-    func refused(_ transaction: SendSession.Transaction) {
+    func handleRejection(_ transaction: SendSession.Transaction) {
         let (code, text) = transaction.rejection ?? (0, "no reply")
         statistics.refusals[code, default: 0] += 1
         if options.retries, code < 500 {
             scheduleRetry(transaction.message)
         } else {
             pending -= 1
-            settle(transaction.message, "refused", reply: text)
+            recordOutcome(transaction.message, "refused", reply: text)
         }
     }
 
     /// Handles a connection that ended before the final dot was sent. The message was certainly not accepted.
-    func interrupted(_ transaction: SendSession.Transaction, _ why: String) {
+    func handleInterruption(_ transaction: SendSession.Transaction, _ why: String) {
         statistics.interrupted += 1
         if options.retries {
             scheduleRetry(transaction.message)
         } else {
             pending -= 1
-            settle(transaction.message, "interrupted", reply: why)
+            recordOutcome(transaction.message, "interrupted", reply: why)
         }
     }
 
     /// Handles a final dot that got no reply. The message may or may not have been accepted.
-    func unanswered(_ transaction: SendSession.Transaction, _ why: String) {
+    func handleMissingReply(_ transaction: SendSession.Transaction, _ why: String) {
         statistics.unanswered += 1
         if options.resendsUnanswered {
             scheduleRetry(transaction.message)
@@ -182,10 +182,10 @@ final class SendRun {
         var message = message
         message.tries += 1
         retryQueue.append((message, loop.now + Int64(SendRun.pause.components.attoseconds / 1_000_000_000)))
-        setWake()
+        scheduleWakeUp()
     }
 
-    private func settle(_ message: Message, _ status: String, reply: String) {
+    private func recordOutcome(_ message: Message, _ status: String, reply: String) {
         statistics.unsent += 1
         if statistics.failureReason.isEmpty || status == "refused" { statistics.failureReason = reply }
         messageLog?.add(
@@ -227,7 +227,7 @@ final class SendRun {
         sessions[ObjectIdentifier(session)] = session
     }
 
-    func ended(_ session: SendSession, why: String?) {
+    func removeSession(_ session: SendSession, why: String?) {
         sessions[ObjectIdentifier(session)] = nil
         idleSessions.removeAll { $0 === session }
         guard let why else { return connect() }

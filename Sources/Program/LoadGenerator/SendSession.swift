@@ -48,20 +48,20 @@ final class SendSession: BufferedSocket {
     func takeNext() {
         guard isReady, opening == nil, held.isEmpty, finishing == nil || pipelinesAhead else { return }
         if let limit = run.options.messagesPerSession, messages >= limit {
-            if finishing == nil, awaited.isEmpty { command("QUIT", .quit) }
+            if finishing == nil, awaited.isEmpty { sendCommand("QUIT", .quit) }
             return
         }
-        guard let message = run.next() else { return run.rest(self) }
+        guard let message = run.next() else { return run.park(self) }
         messages += 1
         opening = Transaction(message: message)
-        if mustReset { command("RSET", .reset) }
+        if mustReset { sendCommand("RSET", .reset) }
         mustReset = false
-        command("MAIL FROM:<\(run.mail.sender(message.number))>", .mail)
-        for recipient in run.mail.recipients(message.number) { command("RCPT TO:<\(recipient)>", .recipient) }
-        command("DATA", .data)
+        sendCommand("MAIL FROM:<\(run.mail.sender(message.number))>", .mail)
+        for recipient in run.mail.recipients(message.number) { sendCommand("RCPT TO:<\(recipient)>", .recipient) }
+        sendCommand("DATA", .data)
     }
 
-    private func command(_ line: String, _ expected: Awaited) {
+    private func sendCommand(_ line: String, _ expected: Awaited) {
         if pipelines || awaited.isEmpty {
             output.append(contentsOf: line.utf8)
             output.append(contentsOf: [0x0d, 0x0a])
@@ -71,7 +71,7 @@ final class SendSession: BufferedSocket {
         }
     }
 
-    override func received(_ bytes: UnsafeRawBufferPointer) -> Int {
+    override func consumeInput(_ bytes: UnsafeRawBufferPointer) -> Int {
         lastProgress = loop.now
         var start = 0
         while !isClosed, let end = bytes[start...].firstIndex(of: 0x0a) {
@@ -85,24 +85,24 @@ final class SendSession: BufferedSocket {
                 recordExtension(line)
             } else {
                 recordExtension(line)
-                answered(code, line)
+                handleReply(code, line)
             }
         }
         if !isClosed { flush() }
         return start
     }
 
-    private func answered(_ code: Int, _ line: UnsafeRawBufferPointer) {
+    private func handleReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
         guard !awaited.isEmpty else { return abandon(SendSession.text(line)) }
         let isPositive = code < 400
         switch awaited.removeFirst() {
         case .greeting:
             guard isPositive else { return abandon(SendSession.text(line)) }
-            command("EHLO \(run.options.helo)", .ehlo)
+            sendCommand("EHLO \(run.options.helo)", .ehlo)
         case .ehlo:
-            if case .starttls = run.options.tls, tls == nil { return command("STARTTLS", .startTLS) }
-            if !isPositive { return command("HELO \(run.options.helo)", .helo) }
-            if let login = run.options.login { return command("AUTH PLAIN \(login)", .login) }
+            if case .starttls = run.options.tls, tls == nil { return sendCommand("STARTTLS", .startTLS) }
+            if !isPositive { return sendCommand("HELO \(run.options.helo)", .helo) }
+            if let login = run.options.login { return sendCommand("AUTH PLAIN \(login)", .login) }
             isReady = true
         case .startTLS:
             guard isPositive, case .starttls(let context) = run.options.tls else {
@@ -110,7 +110,7 @@ final class SendSession: BufferedSocket {
             }
             startTLS(context)
             // After STARTTLS, the client must discard the earlier EHLO reply and send EHLO again (RFC 3207 §4.2).
-            return command("EHLO \(run.options.helo)", .ehlo)
+            return sendCommand("EHLO \(run.options.helo)", .ehlo)
         case .login:
             guard isPositive else { return abandon(SendSession.text(line)) }
             isReady = true
@@ -122,16 +122,16 @@ final class SendSession: BufferedSocket {
             if !isPositive { recordRejection(code, line) }
         case .recipient:
             if isPositive { opening?.acceptedRecipients += 1 } else { recordRejection(code, line) }
-        case .data: dataAnswered(code, line)
-        case .dot: dotAnswered(code, line)
+        case .data: handleDataReply(code, line)
+        case .dot: handleFinalReply(code, line)
         case .quit:
             close()
-            return run.ended(self, why: nil)
+            return run.removeSession(self, why: nil)
         }
         if code == 421, !isClosed { return abandon(SendSession.text(line)) }
         if awaited.isEmpty, !held.isEmpty {
             let (next, expected) = held.removeFirst()
-            command(next, expected)
+            sendCommand(next, expected)
         }
         takeNext()
     }
@@ -140,13 +140,13 @@ final class SendSession: BufferedSocket {
         if opening?.rejection == nil { opening?.rejection = (code, SendSession.text(line)) }
     }
 
-    private func dataAnswered(_ code: Int, _ line: UnsafeRawBufferPointer) {
+    private func handleDataReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
         guard var transaction = opening else { return }
         opening = nil
         guard code == 354 else {
             if transaction.rejection == nil { transaction.rejection = (code, SendSession.text(line)) }
             mustReset = true
-            return run.refused(transaction)
+            return run.handleRejection(transaction)
         }
         (transaction.digest, transaction.size) = run.mail.append(
             transaction.message.number, stamp: transaction.message.firstTry, to: &output)
@@ -156,36 +156,36 @@ final class SendSession: BufferedSocket {
         finishing = transaction
     }
 
-    private func dotAnswered(_ code: Int, _ line: UnsafeRawBufferPointer) {
+    private func handleFinalReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
         guard var transaction = finishing else { return }
         finishing = nil
         if code < 400 {
-            run.accepted(transaction, reply: SendSession.text(line))
+            run.recordAcceptance(transaction, reply: SendSession.text(line))
         } else {
             transaction.rejection = (code, SendSession.text(line))
-            run.refused(transaction)
+            run.handleRejection(transaction)
         }
     }
 
     /// Closes the connection after a fatal reply or a timeout.
     private func abandon(_ why: String) {
         close()
-        lost(why)
+        handleDisconnect(why)
     }
 
-    override func lost(_ why: String) {
+    override func handleDisconnect(_ why: String) {
         if let transaction = finishing {
             // If the final dot is still in the output buffer, the server cannot have accepted the message.
             if sentBytes >= transaction.dotEnd {
-                run.unanswered(transaction, why)
+                run.handleMissingReply(transaction, why)
             } else {
-                run.interrupted(transaction, why)
+                run.handleInterruption(transaction, why)
             }
         }
-        if let transaction = opening { run.interrupted(transaction, why) }
+        if let transaction = opening { run.handleInterruption(transaction, why) }
         finishing = nil
         opening = nil
-        run.ended(self, why: why)
+        run.removeSession(self, why: why)
     }
 
     func giveUpWaiting() { abandon("timed out waiting for a reply") }

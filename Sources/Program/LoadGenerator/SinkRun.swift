@@ -43,13 +43,13 @@ final class SinkRun {
 
     static let header = "number,time,from,recipients,digest,size,connection"
 
-    func arrived(
+    func recordArrival(
         _ content: SinkContent, from sender: [UInt8], to recipients: [UInt8], recipients count: Int, connection: Int
     ) {
         let wall = NanosecondClock.wall()
         statistics.record(content, recipients: count, at: wall)
         // First, so that every row of the book has its file.
-        if let keepDirectory { keep(content, in: keepDirectory) }
+        if let keepDirectory { save(content, in: keepDirectory) }
         if let book = messageLog {
             let number = String(decoding: content.number, as: UTF8.self)
             let addresses = singleLineField(String(decoding: recipients, as: UTF8.self))
@@ -66,7 +66,7 @@ final class SinkRun {
         }
     }
 
-    func opened(_ descriptor: Int32) {
+    func addSession(_ descriptor: Int32) {
         connections += 1
         statistics.connections += 1
         let session = SinkSession(descriptor: descriptor, run: self, number: connections)
@@ -74,10 +74,10 @@ final class SinkRun {
         statistics.mostSessions = max(statistics.mostSessions, sessions.count)
     }
 
-    func ended(_ session: SinkSession) { sessions.remove(ObjectIdentifier(session)) }
+    func removeSession(_ session: SinkSession) { sessions.remove(ObjectIdentifier(session)) }
 
     /// Writes the message without dot-stuffing to `N.eml.part`, and renames it to `N.eml` when it is complete.
-    private func keep(_ content: SinkContent, in directory: String) {
+    private func save(_ content: SinkContent, in directory: String) {
         var mail: [UInt8] = []
         mail.reserveCapacity(content.kept.count)
         var isLineStart = true
@@ -115,12 +115,12 @@ private final class SinkListener: WatchedDescriptor {
         run.loop.add(self)
     }
 
-    override func readable() {
+    override func handleReadable() {
         while true {
             let type = Int32(SOCK_CLOEXEC.rawValue | SOCK_NONBLOCK.rawValue)
             let accepted = accept4(descriptor, nil, nil, type)
             if accepted < 0 { return }
-            run.opened(accepted)
+            run.addSession(accepted)
         }
     }
 }

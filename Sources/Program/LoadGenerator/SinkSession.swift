@@ -22,11 +22,11 @@ final class SinkSession: BufferedSocket {
         self.run = run
         self.number = number
         super.init(descriptor: descriptor, loop: run.loop)
-        if !appliedRule(at: .connect) { appendReply("220 sink.invalid ESMTP baton sink\r\n") }
+        if !applyRule(at: .connect) { appendReply("220 sink.invalid ESMTP baton sink\r\n") }
         respond()
     }
 
-    override func received(_ bytes: UnsafeRawBufferPointer) -> Int {
+    override func consumeInput(_ bytes: UnsafeRawBufferPointer) -> Int {
         var start = 0
         while start < bytes.count, !isClosing, !isSilent, !isClosed {
             let rest = UnsafeRawBufferPointer(rebasing: bytes[start...])
@@ -38,14 +38,14 @@ final class SinkSession: BufferedSocket {
                     return start
                 }
                 let length = UnsafeRawPointer(end) - rest.baseAddress.unsafelyUnwrapped + 1
-                command(UnsafeRawBufferPointer(rebasing: rest[..<length]))
+                handleCommand(UnsafeRawBufferPointer(rebasing: rest[..<length]))
                 start += length
             case .content(var content):
                 state = .command
                 let (taken, isComplete) = content.read(rest)
                 start += taken
                 if isComplete {
-                    arrived(content)
+                    finishMessage(content)
                 } else {
                     state = .content(content)
                     respond()
@@ -57,17 +57,17 @@ final class SinkSession: BufferedSocket {
         return isClosing || isSilent ? bytes.count : start
     }
 
-    private func command(_ line: UnsafeRawBufferPointer) {
+    private func handleCommand(_ line: UnsafeRawBufferPointer) {
         switch SinkSession.verb(line) {
         case "EHLO":
-            if !appliedRule(at: .ehlo) { output.append(contentsOf: run.extensions) }
+            if !applyRule(at: .ehlo) { output.append(contentsOf: run.extensions) }
             isInTransaction = false
         case "HELO":
-            if !appliedRule(at: .ehlo) { appendReply("250 sink.invalid\r\n") }
+            if !applyRule(at: .ehlo) { appendReply("250 sink.invalid\r\n") }
             isInTransaction = false
         case "MAIL":
             if isInTransaction { return appendReply("503 5.5.1 Nested MAIL\r\n") }
-            if appliedRule(at: .mail) { return }
+            if applyRule(at: .mail) { return }
             isInTransaction = true
             SinkSession.path(line, into: &sender)
             recipients.removeAll(keepingCapacity: true)
@@ -75,14 +75,14 @@ final class SinkSession: BufferedSocket {
             appendReply("250 2.1.0 Ok\r\n")
         case "RCPT":
             if !isInTransaction { return appendReply("503 5.5.1 MAIL first\r\n") }
-            if appliedRule(at: .rcpt) { return }
+            if applyRule(at: .rcpt) { return }
             if recipientCount > 0 { recipients.append(0x20) }
             recipientCount += 1
             SinkSession.path(line, into: &recipients, keeping: true)
             appendReply("250 2.1.5 Ok\r\n")
         case "DATA":
             if recipientCount == 0 || !isInTransaction { return appendReply("554 5.5.1 No valid recipients\r\n") }
-            if appliedRule(at: .data) { return }
+            if applyRule(at: .data) { return }
             appendReply("354 Go on\r\n")
             state = .content(SinkContent(keeps: run.keeps))
         case "RSET":
@@ -94,21 +94,22 @@ final class SinkSession: BufferedSocket {
         }
     }
 
-    private func arrived(_ content: SinkContent) {
+    private func finishMessage(_ content: SinkContent) {
         isInTransaction = false
-        if appliedRule(at: .dot) {
+        if applyRule(at: .dot) {
             if !isLosing { return }
             isLosing = false
-            return run.arrived(content, from: sender, to: recipients, recipients: recipientCount, connection: number)
+            return run.recordArrival(
+                content, from: sender, to: recipients, recipients: recipientCount, connection: number)
         }
-        run.arrived(content, from: sender, to: recipients, recipients: recipientCount, connection: number)
+        run.recordArrival(content, from: sender, to: recipients, recipients: recipientCount, connection: number)
         output.append(contentsOf: "250 2.0.0 Ok: queued as ".utf8)
         output.append(contentsOf: String(run.statistics.arrived).utf8)
         output.append(contentsOf: [0x0d, 0x0a])
     }
 
     /// Applies the `--reply` rule that triggers at this stage. Returns false if none does.
-    private func appliedRule(at stage: SinkReplies.Stage) -> Bool {
+    private func applyRule(at stage: SinkReplies.Stage) -> Bool {
         switch run.replies.answer(at: stage) {
         case nil: return false
         case .reply(let bytes, let code):
@@ -155,18 +156,18 @@ final class SinkSession: BufferedSocket {
         if isClosing, output.isEmpty { end() }
     }
 
-    override func writable() {
-        super.writable()
+    override func handleWritable() {
+        super.handleWritable()
         if isClosing, output.isEmpty { end() }
     }
 
     private func end() {
         if isClosed { return }
         close()
-        run.ended(self)
+        run.removeSession(self)
     }
 
-    override func lost(_ why: String) { run.ended(self) }
+    override func handleDisconnect(_ why: String) { run.removeSession(self) }
 
     /// The command's first four letters, in upper case.
     private static func verb(_ line: UnsafeRawBufferPointer) -> String {

@@ -27,7 +27,7 @@ struct OpenDKIM {
         // Identify the milter by its socket's port or file name. The directory may differ, because Postfix may run in a chroot.
         let socket = settings["socket"]?.localPart.split(whereSeparator: ":/".contains).last ?? "opendkim.sock"
         for name in names where converter.main.peek(name).words.allSatisfy({ $0.hasSuffix(socket) }) {
-            converter.main.cover(name, "milter_default_action", "milter_protocol")
+            converter.main.markConverted(name, "milter_default_action", "milter_protocol")
         }
         converter.addDifference(
             path, "only keys are converted; Baton signs for all clients that may relay, and verifies nothing")

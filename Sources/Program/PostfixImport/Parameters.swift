@@ -28,7 +28,7 @@ struct Parameters {
     func peek(_ name: String) -> String { values[name] ?? "" }
 
     /// Marks settings as converted without using their values, which apply only as the default of another setting.
-    func cover(_ names: String...) { for name in names { _ = self[name] } }
+    func markConverted(_ names: String...) { for name in names { _ = self[name] } }
 
     func isOn(_ name: String) -> Bool { self[name].lowercased() == "yes" }
 

@@ -18,7 +18,7 @@ struct RecipientRewriting {
         canonical = converter.canonicalMaps(for: "envelope_recipient", isNarrowed: true)
         virtual = converter.addressMap("virtual_alias_maps")
         generic = converter.addressMap("smtp_generic_maps")
-        converter.main.cover("virtual_maps")
+        converter.main.markConverted("virtual_maps")
         readLocalAliases()
     }
 

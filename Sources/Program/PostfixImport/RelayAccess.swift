@@ -276,7 +276,7 @@ extension Converter {
         if !read(parameters["mynetworks"].words, isExcluded: false, depth: 0) {
             addDifference("mynetworks", "the items after one that could not be converted were left out")
         }
-        parameters.cover("mynetworks_style")
+        parameters.markConverted("mynetworks_style")
         let derived = networks.subtracting(.loopback)
         guard !isExplicit("mynetworks"), parameters.peek("mynetworks") == main.peek("mynetworks"), !derived.isEmpty
         else {

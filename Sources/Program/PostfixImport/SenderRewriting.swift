@@ -61,7 +61,7 @@ extension Converter {
         if isSimple, main.peek("masquerade_exceptions").isEmpty,
             main.peek("masquerade_classes").words.contains(addressClass)
         {
-            main.cover("masquerade_domains")
+            main.markConverted("masquerade_domains")
             maps.append(
                 AddressMap(domains.map { .init(pattern: "*@*." + $0, value: "@" + $0, origin: "masquerade_domains") }))
         }

@@ -36,7 +36,7 @@ final class Upstreams {
     /// The upstreams for a list of next hops and then for the fallback relays, in the order in which Postfix tries them.
     func names(via service: Service, to nexthops: String, from sender: String) throws(ImportFailure) -> [String] {
         let parameters = try parameters(of: service)
-        parameters.cover("fallback_relay")
+        parameters.markConverted("fallback_relay")
         var names: [String] = []
         for nexthop in (nexthops.isEmpty ? [""] : nexthops.words) + parameters["smtp_fallback_relay"].words {
             var upstream = nexthop.isEmpty ? direct(parameters) : try relay(nexthop, parameters, from: sender)
@@ -121,7 +121,7 @@ final class Upstreams {
         var login: [Setting] = []
         if let (user, password) = credentials(parameters, host: host, nexthop: nexthop, sender: sender) {
             (login, upstream.password) = ([.init("user", user)], password)
-            parameters.cover("smtp_sasl_tls_security_options")
+            parameters.markConverted("smtp_sasl_tls_security_options")
             let refusesCleartext = parameters["smtp_sasl_security_options"].words.contains("noplaintext")
             if mode == "off", !refusesCleartext {
                 login.append(.init("authenticationWithoutTls", .flag(true)))
@@ -237,7 +237,7 @@ final class Upstreams {
         let addresses = sources.map(\.withoutBrackets).filter { !["", "0.0.0.0", "::"].contains($0) }
         if !addresses.isEmpty { members.append(.init("sourceAddresses", addresses)) }
         // Postfix's queue manager applies these limits, so a service's overrides in master.cf have no effect.
-        converter.main.cover(
+        converter.main.markConverted(
             "default_destination_concurrency_limit", "default_destination_recipient_limit",
             "default_destination_rate_delay")
         let counts = [

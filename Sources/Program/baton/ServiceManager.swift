@@ -43,11 +43,13 @@ enum ServiceManager {
     /// Sends heartbeats from the event loop, so that systemd restarts a node whose loop hangs.
     static func watch(_ loop: Loop) {
         guard let time = Output.environment("WATCHDOG_USEC").flatMap(Int64.init), time > 0 else { return }
-        loop.post { beat(on: $0, each: .microseconds(time) / 2) }
+        loop.post { sendHeartbeats(on: $0, each: .microseconds(time) / 2) }
     }
 
-    private static func beat(on loop: Loop, each interval: Duration) {
+    private static func sendHeartbeats(on loop: Loop, each interval: Duration) {
         notify("WATCHDOG=1")
-        loop.timer(at: Clock.instant() + interval) { [weak loop] in if let loop { beat(on: loop, each: interval) } }
+        loop.timer(at: Clock.instant() + interval) { [weak loop] in
+            if let loop { sendHeartbeats(on: loop, each: interval) }
+        }
     }
 }

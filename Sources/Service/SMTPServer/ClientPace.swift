@@ -26,9 +26,9 @@ struct ClientPace {
     private(set) var waitsSince: Instant?
 
     /// Restarts the timeout after a complete command or message.
-    mutating func commandBegins() { self = ClientPace() }
+    mutating func beginCommand() { self = ClientPace() }
 
-    mutating func contentBegins() {
+    mutating func beginContent() {
         self = ClientPace()
         phase = .content
     }
@@ -39,7 +39,7 @@ struct ClientPace {
         return now + rest(of: phase == .command ? ClientPace.command : ClientPace.block)
     }
 
-    mutating func came(_ count: Int, at now: Instant) {
+    mutating func recordBytes(_ count: Int, at now: Instant) {
         bytes += count
         if let waitsSince { waited += now - waitsSince }
         waitsSince = nil

@@ -26,7 +26,7 @@ final class ClientReader: @unchecked Sendable {
         }
         guard try await connection.readMore(deadline: deadline) else { throw .closed }
         let now = Clock.instant()
-        pace.came(connection.input.count - before, at: now)
+        pace.recordBytes(connection.input.count - before, at: now)
         pauses.add(now - start)
     }
 

@@ -29,10 +29,10 @@ extension SMTPSession {
                 guard !logins.isLocked(name, at: guesser), let login = logins.login(name, with: exchange.alternative)
                 else { return try await refuseLogin(name, logins) }
                 if !last.isEmpty, try await ask(last) == nil { return }
-                return try await welcome(login)
+                return try await acceptLogin(login)
             case .password(let password, let name):
                 switch await logins.check(password, of: name) {
-                case .welcome(let login): return try await welcome(login)
+                case .welcome(let login): return try await acceptLogin(login)
                 case .wrong: return try await refuseLogin(name, logins, password: password)
                 case .busy: return try await perform(session.authenticationFailed(.tooManyLogins))
                 }
@@ -69,7 +69,7 @@ extension SMTPSession {
         return login
     }
 
-    private func welcome(_ login: Login) async throws {
+    private func acceptLogin(_ login: Login) async throws {
         let (activity, now) = (server.pipeline.activity, Clock.wall())
         if let credential = login.credential, let denial = credential.denial(of: client.host, at: now) {
             let reply = Reply(535, 5, 7, 8, "Login denied: \(denial.printableASCII)")
@@ -96,7 +96,7 @@ extension SMTPSession {
             || mayBeKey && logins.logins(named: name).isEmpty
         let name = isSecret ? "(a key)" : name
         let reply: Reply = password == nil && logins.isLocked(name, at: guesser) ? .nameLocked : .wrongPassword
-        let delay = logins.failed(name, password: password, from: guesser)
+        let delay = logins.recordFailure(name, password: password, from: guesser)
         server.log.log("login-failed", .info, [.init("client", client.host), .init("user", name)])
         if server.pipeline.activity.knowsClient(client.host, user: name) { recordRefusedLogin(of: name, reply) }
         try await connection.loop.sleep(until: Clock.instant() + delay)

@@ -133,7 +133,7 @@ final class Logins {
     ///   - client: Nil for a balancer, which stands for many clients and is delayed but never banned.
     ///   - password: Nil with SCRAM, in which the client does not send its password.
     /// - Returns: How long to delay the reply to this failed login.
-    func failed(_ name: String, password: String?, from client: IPAddress?) -> Duration {
+    func recordFailure(_ name: String, password: String?, from client: IPAddress?) -> Duration {
         guard let address = client?.network else { return .seconds(1) }
         let (delay, isBanned) = failures.failed(from: address, guess: [name, password].hashValue, at: Clock.instant())
         if isBanned { ban(address, lastName: name) }

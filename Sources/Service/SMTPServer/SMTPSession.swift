@@ -158,7 +158,7 @@ final class SMTPSession {
         let found = connection.input.withUnreadBytes { scanner.next(in: $0, from: 0) }
         guard let action = action(found) else { return nil }
         // Do not restart the timeout between BDAT chunks: it applies to the whole message.
-        if chunked == nil { reader.pace.commandBegins() }
+        if chunked == nil { reader.pace.beginCommand() }
         return action
     }
 
@@ -294,23 +294,23 @@ final class SMTPSession {
         case .reply(let reply, _): answer(reply)
         case .collectMessage(let envelope, let reply):
             write(reply)
-            reader.pace.contentBegins()
+            reader.pace.beginContent()
             let answer = try await collect(envelope)
-            messageEnded(answer)
-            reader.pace.commandBegins()
+            finishMessage(answer)
+            reader.pace.beginCommand()
             write(answer)
             if answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .collectChunk(let envelope, let chunk):
-            if chunked == nil { reader.pace.contentBegins() }
+            if chunked == nil { reader.pace.beginContent() }
             let answer = try await collect(chunk, envelope)
-            if chunk.isLast, let answer { messageEnded(answer) } else { session.chunkEnded(refusal: answer) }
-            if chunked == nil { reader.pace.commandBegins() }
+            if chunk.isLast, let answer { finishMessage(answer) } else { session.chunkEnded(refusal: answer) }
+            if chunked == nil { reader.pace.beginCommand() }
             write(answer ?? .chunkOk(chunk.count))
             if let answer, answer.code >= 400 { logRejection(answer, "content", envelope) }
         case .skipChunk(let count, let reply):
-            reader.pace.contentBegins()
+            reader.pace.beginContent()
             try await skip(count)
-            reader.pace.commandBegins()
+            reader.pace.beginCommand()
             write(reply)
             logRejection(reply, stage)
         case .startOver(let override): try startOver(override)
@@ -324,7 +324,7 @@ final class SMTPSession {
         }
     }
 
-    private func messageEnded(_ reply: Reply) {
+    private func finishMessage(_ reply: Reply) {
         session.messageEnded(reply)
         followsAcceptedMessage = reply.code < 400
         server.lastMessage = Clock.instant()

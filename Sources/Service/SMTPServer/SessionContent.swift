@@ -10,7 +10,7 @@ internal import Synchronization
 
 /// Receives a message, from the first byte of its content to the reply.
 extension SMTPSession {
-    private func arriving(_ envelope: Envelope) -> ArrivingMessage {
+    private func makeArrivingMessage(_ envelope: Envelope) -> ArrivingMessage {
         let isReport = session.isForReports(envelope)
         var collector = ContentCollector(
             maximumSize: session.maximumMessageSize, headerFields: isReport ? [] : server.pipeline.headerFields,
@@ -29,7 +29,7 @@ extension SMTPSession {
 
     /// Receives the message after DATA.
     func collect(_ envelope: Envelope) async throws -> Reply {
-        let message = arriving(envelope)
+        let message = makeArrivingMessage(envelope)
         defer { message.release() }
         try await receive(message, chunk: nil)
         return await accept(message, envelope)
@@ -37,7 +37,7 @@ extension SMTPSession {
 
     /// Receives one BDAT chunk. Returns nil if it was accepted and more follow.
     func collect(_ chunk: Chunk, _ envelope: Envelope) async throws -> Reply? {
-        let message = chunked.take() ?? arriving(envelope)
+        let message = chunked.take() ?? makeArrivingMessage(envelope)
         let answer: Reply?
         do {
             if chunk.count > 0 {
@@ -115,7 +115,7 @@ extension SMTPSession {
             try await message.validate(envelope)
             if account?.obeysProviderHeaders == true || needsRequest(message, envelope),
                 !session.isForReports(envelope),
-                let reply = try await obeyControlHeaders(of: message, envelope, account)
+                let reply = try await applyControlHeaders(of: message, envelope, account)
             {
                 return reply
             }
@@ -128,7 +128,7 @@ extension SMTPSession {
         }
         let time = Clock.wall()
         let quota = account.flatMap { Quota(user: $0.name, $0.limits) }
-        let incoming = incoming(message, envelope, content, quota, at: time)
+        let incoming = makeIncomingMessage(message, envelope, content, quota, at: time)
         switch await incoming.submit(to: server.pipeline, at: time, from: connection) {
         case .queued(let id): return .queued(id)
         case .refused(let reply): return reply
@@ -142,7 +142,7 @@ extension SMTPSession {
     }
 
     /// Submits the message through the sending API, and returns the reply. Nil if the message can take the normal SMTP path.
-    private func obeyControlHeaders(
+    private func applyControlHeaders(
         of message: ArrivingMessage, _ envelope: Envelope, _ account: User?
     ) async throws(ArrivingMessage.Refusal) -> Reply? {
         guard let handler = server.pipeline.controlHeaders else { return Reply(451, 4, 3, 2, "Starting, try again") }
@@ -166,7 +166,7 @@ extension SMTPSession {
         }
     }
 
-    private func incoming(
+    private func makeIncomingMessage(
         _ message: ArrivingMessage, _ envelope: Envelope, _ content: Submission.Content, _ quota: Quota?,
         at time: WallTime
     ) -> IncomingMessage {

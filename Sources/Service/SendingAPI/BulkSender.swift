@@ -84,7 +84,7 @@ package struct BulkSender: Sendable {
     }
 
     /// Composes one message without sending it. Throws unless the key may send it.
-    package func rehearse(to recipient: Recipient) async throws(RequestError) -> (htmlBytes: Int, isSigned: Bool) {
+    package func composeSample(to recipient: Recipient) async throws(RequestError) -> (htmlBytes: Int, isSigned: Bool) {
         let mail = try await compose([recipient])[0].get()
         try await checkSender(of: mail, ignoringTransient: true)
         let bytes = await BulkSender.threads.run(for: key.name) {

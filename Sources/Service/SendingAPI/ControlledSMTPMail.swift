@@ -20,7 +20,7 @@ struct ControlledSMTPMail: ControlHeaderHandler {
         await Task(executorPreference: TaskPool.shared) {
             do throws(RequestError) {
                 let outcome = try await sender.send(order(for: mail))
-                if isClientGone() { await sender.responseWasLost(outcome) }
+                if isClientGone() { await sender.reportLostResponse(outcome) }
                 return outcome.results.first?.messageID.map { .queued($0) }
                     ?? .refused(Reply(250, 2, 0, 0, "Ok: test mode, nothing was sent"))
             } catch {

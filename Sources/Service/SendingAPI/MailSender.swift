@@ -96,9 +96,9 @@ struct MailSender: Sendable {
     }
 
     /// Records that the client did not get the response, so that an identical request is treated as a retry.
-    func responseWasLost(_ outcome: Outcome) async {
+    func reportLostResponse(_ outcome: Outcome) async {
         await outcome.run?.reopen()
-        await pipeline.responseWasLost(for: outcome.queued)
+        await pipeline.reportLostResponse(for: outcome.queued)
     }
 
     private func submit(_ order: Order, key: String, digest: String) async throws(RequestError) -> Results {
@@ -212,7 +212,7 @@ struct MailSender: Sendable {
             call.isWhole || partial != nil || errors.count(where: \.isTransient) == results.count
         else { return outcome }
         // Treat the response as lost, so that a retry of the request does not duplicate the messages that were accepted.
-        await pipeline.responseWasLost(for: outcome.queued)
+        await pipeline.reportLostResponse(for: outcome.queued)
         throw failure
     }
 

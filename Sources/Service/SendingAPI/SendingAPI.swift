@@ -85,7 +85,7 @@ struct SendingAPI: HTTPService {
             response.headers += order.call.warnings.map { ("X-Baton-Warning", $0.printableASCII) }
             if outcome.results.contains(where: { $0.messageID != nil }) {
                 response.whenLost = {
-                    Task(executorPreference: TaskPool.shared) { await sender.responseWasLost(outcome) }
+                    Task(executorPreference: TaskPool.shared) { await sender.reportLostResponse(outcome) }
                 }
             }
             return response

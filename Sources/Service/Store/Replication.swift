@@ -19,7 +19,7 @@ struct Replication: Sendable {
         case send(StoreMessage, to: String)
         /// Fill the page with the changes after this position, and send it.
         case serve(StorePage, after: Int64, to: String)
-        /// Merge the entries and move the peer's cursor in one transaction, then call `applied`.
+        /// Merge the entries and move the peer's cursor in one transaction, then call `handleAppliedPage`.
         case apply(StorePage, from: String)
     }
 
@@ -71,12 +71,12 @@ struct Replication: Sendable {
     }
 
     /// Adopts the log's state after a local transaction, and announces its head to the peers that have not been sent it.
-    mutating func committed(_ new: LogState) -> [Action] {
+    mutating func handleCommit(_ new: LogState) -> [Action] {
         log = new
         return peers.filter { $0.value.announced != new.head }.keys.sorted().map { announce(new.head, to: $0) }
     }
 
-    mutating func received(_ message: StoreMessage, from name: String, at now: Instant) -> [Action] {
+    mutating func handleMessage(_ message: StoreMessage, from name: String, at now: Instant) -> [Action] {
         guard let peer = peers[name] else { return [] }
         switch message {
         case .status(let head, let held):
@@ -98,7 +98,8 @@ struct Replication: Sendable {
         }
     }
 
-    mutating func applied(_ page: StorePage, from name: String, _ new: LogState, at now: Instant) -> [Action] {
+    mutating func handleAppliedPage(_ page: StorePage, from name: String, _ new: LogState, at now: Instant) -> [Action]
+    {
         log = new
         peers[name]?.requestedAt = nil
         if page.end == page.head { peers[name]?.held = page.head }

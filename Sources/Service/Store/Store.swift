@@ -240,7 +240,7 @@ package final class Store: @unchecked Sendable {
                     try replica.receive(message, from: peer, at: environment.now())
                 }
             } catch {
-                complain("invalid store message from \(peer): \(error.reason)")
+                reportFailure("invalid store message from \(peer): \(error.reason)")
             }
         }
     }
@@ -304,7 +304,7 @@ package final class Store: @unchecked Sendable {
         var failure: DatabaseError?
         if case .failure(let error) = result {
             failure = error
-            complain(error.description)
+            reportFailure(error.description)
             if error.isDamaged { setFileAside() }
         }
         published.withLock { if writing { $0.writeFailure = failure } else { $0.readFailure = failure } }
@@ -352,7 +352,7 @@ package final class Store: @unchecked Sendable {
         thread.begin { [self] in continueSalvage() }
     }
 
-    private func complain(_ text: String) {
+    private func reportFailure(_ text: String) {
         guard text != lastComplaint else { return }
         lastComplaint = text
         environment.failed(text)
@@ -374,7 +374,7 @@ package final class Store: @unchecked Sendable {
         let aside = "\(directory)/\(environment.now().wall.milliseconds).salvage"
         // Rename the database file last, so that a new database can never be opened with the old write-ahead log.
         for suffix in ["-shm", "-wal", ""] where rename(path + suffix, aside + suffix) != 0 && errno != ENOENT {
-            return complain(FileError("rename", path + suffix).description)
+            return reportFailure(FileError("rename", path + suffix).description)
         }
     }
 
@@ -396,7 +396,7 @@ package final class Store: @unchecked Sendable {
         // Replacing the reader closes the damaged file, which removes its write-ahead log.
         current = Salvage(path)
         if rename(path, path.dropLast("salvage".count) + "damaged") != 0 {
-            complain(FileError("rename", path).description)
+            reportFailure(FileError("rename", path).description)
         }
     }
 }

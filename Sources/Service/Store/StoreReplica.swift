@@ -22,7 +22,7 @@ struct StoreReplica {
     }
 
     mutating func receive(_ message: StoreMessage, from peer: String, at now: Now) throws(DatabaseError) {
-        try perform(replication.received(message, from: peer, at: now.instant), now)
+        try perform(replication.handleMessage(message, from: peer, at: now.instant), now)
     }
 
     /// Commits the entries, and returns the log position to pass to `Replication.isHeldByMajority`.
@@ -36,7 +36,7 @@ struct StoreReplica {
 
     /// Tells the peers about all changes so far, and returns the log position to pass to `Replication.isHeldByMajority`.
     mutating func announce(at now: Now) throws(DatabaseError) -> Int64 {
-        try perform(replication.committed(file.log), now)
+        try perform(replication.handleCommit(file.log), now)
         return file.log.head.position
     }
 
@@ -58,7 +58,7 @@ struct StoreReplica {
                 changed += try file.commit(
                     page.entries, .peer(peer, session: page.sender, cursor: page.end), session: replication.session,
                     at: now.wall)
-                try perform(replication.applied(page, from: peer, file.log, at: now.instant), now)
+                try perform(replication.handleAppliedPage(page, from: peer, file.log, at: now.instant), now)
             }
         }
     }

@@ -38,7 +38,7 @@ package protocol NodeGateway: AnyObject {
     /// Returns once the message is committed or rejected. Until then the node watches for `client` to disconnect.
     func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer
     /// Reports that the client missed the reply for this message, so that an identical submission counts as a retry.
-    func submitterGone(_ id: MessageID)
+    func reportLostSubmitter(_ id: MessageID)
 
     // Limits that are shared by the cluster.
     /// Whether the quota allows one more message, according to this node's counts.

@@ -109,8 +109,8 @@ extension Pipeline {
     }
 
     /// Reports that the client missed the response for these messages, so that an identical request counts as a retry.
-    package func responseWasLost(for messages: [MessageID]) async {
-        await loop.perform { for id in messages { self.node.submitterGone(id) } }
+    package func reportLostResponse(for messages: [MessageID]) async {
+        await loop.perform { for id in messages { self.node.reportLostSubmitter(id) } }
     }
 
     // MARK: On the loop
@@ -292,7 +292,7 @@ extension Pipeline {
             node.abort(content)
             answer = .queued(original)
         } else {
-            client?.watch(on: loop) { [node] in node.submitterGone(id) }
+            client?.watch(on: loop) { [node] in node.reportLostSubmitter(id) }
             let incoming = IncomingMessage(
                 id: id, envelope: envelope, content: content, prefix: prefix, summary: summary, digest: message.digest,
                 fingerprint: mail.fingerprint, client: mail.client, helo: mail.trace?.hello ?? [],

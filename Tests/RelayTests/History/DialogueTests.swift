@@ -15,7 +15,7 @@ struct DialogueTests {
     }
 
     private func lines(_ dialogues: [Dialogue]) -> [[String]] {
-        dialogues.map { $0.lines.map { "\($0.speaker): \($0.text)" } }
+        dialogues.map { $0.lines.map { "\($0.speaker.name): \($0.text)" } }
     }
 
     @Test("each message has the connection's beginning and its own transaction, the next one's commands included")
@@ -28,7 +28,7 @@ struct DialogueTests {
         let (first, second) = (MessageID(ULID(high: 1, low: 1)), MessageID(ULID(high: 1, low: 2)))
         recorder.begin(1)
         say("MAIL FROM:<1>\r\nDATA", &recorder)
-        recorder.dotWritten()
+        recorder.markFinalDot()
         recorder.begin(2)
         say("MAIL FROM:<2>", &recorder)
         hear("250 one", &recorder)

@@ -62,7 +62,7 @@ struct TraceDraftTests {
                 directory: directory, limits: TraceFiles.Limits(), erasures: erasures, drafts: drafts,
                 quarantine: QuarantinedItems(),
                 log: LogWriter(level: .error, format: .text, node: "a"), keepsSubjects: { subjects })
-            history.keep(journal, try OpenJournal(journal, OpenFile(directory.journalPath(journal), .read)))
+            history.save(journal, try OpenJournal(journal, OpenFile(directory.journalPath(journal), .read)))
             let path = "\(directory.historyPath)/\(journal).journal"
             let content = try #require(try readFile(path))
             try removeFile(at: path)

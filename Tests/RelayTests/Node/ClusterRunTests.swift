@@ -121,7 +121,7 @@ struct ClusterRunTests {
         let relay = cluster["b"].handle
         @Sendable func known() async -> Int {
             await relay.onLoop { [host = relay.host] in
-                host.borrow { $0.clients.open(by: .address("127.0.0.1")) }
+                host.withNode { $0.clients.open(by: .address("127.0.0.1")) }
             }
         }
         try await onLoop { loop in

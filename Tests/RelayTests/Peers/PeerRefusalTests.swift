@@ -44,7 +44,7 @@ struct PeerRefusalTests {
                     // Fresh connections pass at every step, both ways.
                     for (from, to) in [(a, b), (b, a)] {
                         from.forgetEvents()
-                        from.peers.knock(to.id)
+                        from.peers.probeLiveness(to.id)
                         try await until("the knock is answered") {
                             from.happened.contains { $0.hasPrefix("knocked") }
                         }
@@ -189,7 +189,7 @@ struct PeerRefusalTests {
             let b = try TestPeers("b", on: loop)
             for (name, cause) in [("b", Hello.RefusalCause.otherDisk), ("c", .other)] {
                 let a = try TestPeers("a", on: loop)
-                a.peers.acquaint(ReplicaID(node: name, disk: DiskID(ULID(high: 9, low: 9))), address: b.address)
+                a.peers.addKnownPeer(ReplicaID(node: name, disk: DiskID(ULID(high: 9, low: 9))), address: b.address)
                 try await until("it is turned away") { !a.peers.refusals.isEmpty }
                 #expect(a.peers.refusals.allSatisfy { $0.cause == cause })
                 a.peers.stop()
@@ -258,7 +258,7 @@ struct PeerRefusalTests {
             let old = try TestPeers("d", on: loop, seeds: [a]) { $0.protocols = 1...3 }
             try await until("all have met") { [b, c, old].allSatisfy { a.meets($0) && $0.meets(a) } }
             for node in [b, c, old] { node.forgetEvents() }
-            a.peers.speak(4...4, with: [b.id])
+            a.peers.switchVersions(4...4, with: [b.id])
             a.peers.send(everyMessage[1], to: b.id)
             try await until("what was sent after it has come") { !b.received.isEmpty }
             #expect(Set(b.happened) == ["version 4"])
@@ -269,7 +269,7 @@ struct PeerRefusalTests {
                 }
             }
             #expect(!a.meets(c) && !a.meets(old))
-            c.peers.speak(4...4, with: [])
+            c.peers.switchVersions(4...4, with: [])
             try await until("c is spoken to again") { a.meets(c) && c.meets(a) }
             // It passes by itself: nobody has to hear of it.
             #expect(!(a.complaints + c.complaints).contains { $0.contains("writes version") })
@@ -284,7 +284,7 @@ struct PeerRefusalTests {
             let b = try TestPeers("b", on: loop, seeds: [a])
             b.followsVersion = true
             try await until("both have met") { a.meets(b) && b.meets(a) }
-            a.peers.speak(4...4, with: [])
+            a.peers.switchVersions(4...4, with: [])
             try await until("they have met again") { b.happened.contains("version 4") && a.meets(b) && b.meets(a) }
             #expect(!(a.complaints + b.complaints).contains { $0.contains("writes version") })
             for node in [a, b] { node.peers.stop() }

@@ -53,7 +53,7 @@ final class TestPeers {
         case .received(let message, _, _): received.append(message)
         case .versionActive(let version):
             happened.append("version \(version)")
-            if followsVersion { peers.speak(version...version, with: []) }
+            if followsVersion { peers.switchVersions(version...version, with: []) }
         default: Issue.record("the transport makes no \(event)")
         }
     }

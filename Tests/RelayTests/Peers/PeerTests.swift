@@ -45,7 +45,7 @@ struct PeerTests {
             let own = HostPort(host: "localhost", port: a.target.port ?? 0)
             a.peers.dial(own, of: nil)
             try await until("it knows itself") { a.peers.links[own]?.isOurselves == true }
-            b.peers.acquaint(c.id, address: c.address)
+            b.peers.addKnownPeer(c.id, address: c.address)
             try await until("all are joined") {
                 [(a, b), (b, c), (c, a)].allSatisfy { one, other in one.meets(other) && other.meets(one) }
             }
@@ -99,7 +99,7 @@ struct PeerTests {
             b.peers.stop()
             try await until("the end is seen") { !a.happened.isEmpty }
             #expect(a.happened == ["disconnected b endOfFile"])
-            a.peers.knock(b.id)
+            a.peers.probeLiveness(b.id)
             try await until("the knock is answered") { a.happened.count == 2 }
             #expect(a.happened.last == "knocked b refused")
             try await until("it says why") {
@@ -133,7 +133,7 @@ struct PeerTests {
             let b = try TestPeers("b", on: loop, seeds: [a])
             try await until("both ways are open") { a.meets(b) && b.meets(a) }
             a.forgetEvents()
-            a.peers.knock(b.id)
+            a.peers.probeLiveness(b.id)
             try await until("the knock is answered") { a.happened.count == 2 }
             #expect(a.happened == ["greeted b 10", "knocked b greeted"])
             a.peers.send(pulse, to: b.id)
@@ -153,9 +153,9 @@ struct PeerTests {
             let paused = try Listener(address: loopback, on: loop)
             let names = ["shut", "paused", "nowhere"]
             let ids = names.map { ReplicaID(node: $0, disk: DiskID(ULID(high: 9, low: 9))) }
-            a.peers.acquaint(ids[0], address: shutting.boundAddress.description)
-            a.peers.acquaint(ids[1], address: paused.boundAddress.description)
-            for id in ids { a.peers.knock(id) }
+            a.peers.addKnownPeer(ids[0], address: shutting.boundAddress.description)
+            a.peers.addKnownPeer(ids[1], address: paused.boundAddress.description)
+            for id in ids { a.peers.probeLiveness(id) }
             try await until("all are answered") { a.happened.count == 3 }
             #expect(Set(a.happened) == ["knocked shut endedEarly", "knocked paused hung", "knocked nowhere hung"])
             a.peers.stop()

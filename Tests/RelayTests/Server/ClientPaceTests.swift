@@ -18,21 +18,21 @@ struct ClientPaceTests {
             let deadline = pace.wait(from: now)
             guard now + pause < deadline else { return deadline - start }
             now = now + pause
-            pace.came(bytes, at: now)
+            pace.recordBytes(bytes, at: now)
         }
         return now - start
     }
 
     private var atContent: ClientPace {
         var pace = ClientPace()
-        pace.contentBegins()
+        pace.beginContent()
         return pace
     }
 
     @Test("terabytes of content that is only discarded do not overflow the time that a client has earned")
     func endlessContent() {
         var pace = atContent
-        pace.came(10 << 40, at: start)
+        pace.recordBytes(10 << 40, at: start)
         #expect(pace.wait(from: start) == start + ClientPace.block)
     }
 
@@ -55,7 +55,7 @@ struct ClientPaceTests {
         for minute in 0..<60 {
             let now = start + .minutes(Int64(minute))
             #expect(pace.wait(from: now) - now > .seconds(100))
-            pace.came(1, at: now + .seconds(1))
+            pace.recordBytes(1, at: now + .seconds(1))
         }
     }
 
@@ -65,7 +65,7 @@ struct ClientPaceTests {
         _ = pace.wait(from: start)
         #expect(!pace.isTooSlowForCrowd(at: start + .seconds(10)))
         #expect(pace.isTooSlowForCrowd(at: start + .seconds(11)))
-        pace.came(5, at: start + .seconds(12))
+        pace.recordBytes(5, at: start + .seconds(12))
         #expect(!pace.isTooSlowForCrowd(at: start + .seconds(60)), "it is not waited for")
     }
 

@@ -54,7 +54,7 @@ struct RequestedMailTests {
             let second = await runner.handle.pipeline.submit(mail(.digest([1])))
             #expect(first.answer.id != second.answer.id)
             guard case .queued(let id) = second.answer else { throw TestFailure("\(second.answer)") }
-            await runner.handle.pipeline.responseWasLost(for: [id])
+            await runner.handle.pipeline.reportLostResponse(for: [id])
             #expect(await runner.handle.pipeline.submit(mail(.digest([1]))).answer.id == id)
             try await until("both arrive") { sink.count == 2 }
         }
@@ -69,7 +69,7 @@ struct RequestedMailTests {
                 await runner.handle.pipeline.submit(mail(.digest([number]), messagesPerHour: 4)).answer
             }
             let first = try #require(await submit(1).id)
-            await runner.handle.pipeline.responseWasLost(for: [first])
+            await runner.handle.pipeline.reportLostResponse(for: [first])
             #expect(await submit(1).id == first)
             // All of these or none: the first of them is known.
             var all = [1, 2, 3].map { mail(.digest([$0]), messagesPerHour: 4) }
@@ -79,7 +79,7 @@ struct RequestedMailTests {
             #expect(ids[0] == first && Set(ids).count == 3 && !ids.contains(nil))
             let last = try #require(await submit(4).id)
             #expect(await submit(4).id == nil, "a fifth message")
-            await runner.handle.pipeline.responseWasLost(for: [last])
+            await runner.handle.pipeline.reportLostResponse(for: [last])
             #expect(await submit(4).id == last)
             #expect(await submit(5).id == nil)
             try await until("each arrives once") { sink.count == 4 }

@@ -118,7 +118,7 @@ struct BackupRun {
                 copies: inventories.count + 1)
             for (node, journals) in plan.wanted { try save(journals, of: day, from: node) }
             manifest.contents.historyDays += plan.wanted.isEmpty ? 0 : 1
-            Output.progress(index + 1, of: all.count)
+            Output.showProgress(index + 1, of: all.count)
         }
         // Check for gaps again: a history file that turned out to be damaged during the backup was read as empty.
         _ = try historyDays()

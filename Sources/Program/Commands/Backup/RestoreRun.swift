@@ -35,7 +35,7 @@ struct RestoreRun {
             try file.forEach(kinds) { part in
                 try restore(part)
                 done += 1
-                Output.progress(done, of: file.partCount)
+                Output.showProgress(done, of: file.partCount)
             }
         }
     }

@@ -74,7 +74,7 @@ package enum Baton {
         }
         let words = CommandAliases.resolve(words)
         let matching = commands.filter { words.starts(with: $0.path) }.max { $0.path.count < $1.path.count }
-        guard let command = matching else { return unknown(words) }
+        guard let command = matching else { return reportUnknownCommand(words) }
         let rest = Array(words.dropFirst(command.path.count))
         if case .words(let run) = command.action { return await run(rest) }
         if rest.prefix(while: { $0 != "--" }).contains(where: { $0 == "--help" || $0 == "-h" }) {
@@ -103,7 +103,7 @@ package enum Baton {
         }
     }
 
-    private static func unknown(_ words: [String]) -> Int32 {
+    private static func reportUnknownCommand(_ words: [String]) -> Int32 {
         // A first word such as `queue` without a subcommand lists its subcommands.
         let group = commands.filter { $0.path.first == words.first }
         guard group.isEmpty else {

@@ -206,12 +206,12 @@ private func show(_ first: BroadcastAnswer, _ client: AdminClient, _ arguments: 
             "waiting for the broadcast \(first.id ?? ""); it continues if this command is interrupted", level: .info)
         while [.scheduled, .sending].contains(broadcast.state) {
             if broadcast.progress.position < broadcast.contacts {
-                Output.progress(broadcast.progress.position, of: broadcast.contacts)
+                Output.showProgress(broadcast.progress.position, of: broadcast.contacts)
             }
             usleep(250_000)
             broadcast = try client.call(Endpoints.broadcast[first.id ?? ""])
         }
-        Output.progress(broadcast.progress.position, of: broadcast.progress.position)
+        Output.showProgress(broadcast.progress.position, of: broadcast.progress.position)
     }
     try arguments.output(broadcast) { Output.line(BroadcastText.details(broadcast)) }
     if !arguments.has("json"), let id = broadcast.id { client.printQuarantineHint(of: id) }

@@ -172,7 +172,7 @@ private func upload(_ table: ContactTable, to list: String, _ client: AdminClien
                 "; \(grouped(rows.startIndex)) of \(grouped(table.rows.count)) rows were imported, and the import can be repeated"
             throw failure
         }
-        Output.progress(rows.endIndex, of: table.rows.count)
+        Output.showProgress(rows.endIndex, of: table.rows.count)
     }
     for (index, rows) in table.batches(maximumCount: ContactsChange.maximumCount).enumerated() {
         // Wait for the first request, which may create the list, and whenever two batches share a contact, to keep its order.

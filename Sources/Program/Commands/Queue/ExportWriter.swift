@@ -72,8 +72,8 @@ final class ExportWriter {
         }
     }
 
-    func progress(_ done: Int, of all: Int) {
-        if done % 100 == 0 || done == all { Output.progress(done, of: all) }
+    func showProgress(_ done: Int, of all: Int) {
+        if done % 100 == 0 || done == all { Output.showProgress(done, of: all) }
     }
 
     func finish(json: Bool, remaining: Int = 0) {

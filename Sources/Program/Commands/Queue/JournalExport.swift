@@ -37,7 +37,7 @@ private func exportJournals(_ arguments: Arguments) async throws -> Int32 {
             writer.skipped += 1
             damage.append("\(entry.status.id): its content cannot be read")
         }
-        writer.progress(index + 1, of: queue.entries.count)
+        writer.showProgress(index + 1, of: queue.entries.count)
     }
     for line in damage { Output.error("damaged: \(line)") }
     writer.finish(json: arguments.has("json"))

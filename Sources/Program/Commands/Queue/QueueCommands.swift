@@ -227,7 +227,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
                 // The message left the queue after it was listed.
                 writer.skipped += 1
             }
-            writer.progress(writer.written + writer.skipped, of: total)
+            writer.showProgress(writer.written + writer.skipped, of: total)
         }
         // Stop at the initial total, so that newly arriving mail cannot keep the export running.
         guard let next = page.next, writer.written + writer.skipped < total else { break }

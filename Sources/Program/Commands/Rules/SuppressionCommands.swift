@@ -293,7 +293,7 @@ private struct Batches {
             }
             begin += request.suppressions.count
             done += request.suppressions.count
-            if total > SuppressionText.batch { Output.progress(done, of: total) }
+            if total > SuppressionText.batch { Output.showProgress(done, of: total) }
         }
     }
 

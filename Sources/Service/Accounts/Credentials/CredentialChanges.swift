@@ -112,7 +112,7 @@ extension CredentialService {
         }
         (credential.by, credential.at) = (caller.name, await services.state.time().rfc3339)
         var warnings = isNew ? await inheritance(of: credential.name) : []
-        try await putInEffect([credential.write], as: credential.name)
+        try await activateRecords([credential.write], as: credential.name)
         let configuration = services.process.presentConfiguration
         if isUser || terms?.smtp == true, configuration.smtp.listeners.allSatisfy({ $0.authentication == .off }) {
             warnings.append(

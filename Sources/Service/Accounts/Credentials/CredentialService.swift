@@ -15,7 +15,7 @@ package struct CredentialService: Service {
     }
 
     /// Writes and audits the records, and waits until the nodes use them.
-    func putInEffect(_ writes: [RecordWrite], as subject: String) async throws(ServiceError) {
+    func activateRecords(_ writes: [RecordWrite], as subject: String) async throws(ServiceError) {
         if let size = writes.map(\.value.count).max(), size > ClusterRecords.maximumValue {
             throw ServiceError(
                 "\(subject) takes \(size) bytes, and the limit is \(ClusterRecords.maximumValue); "

@@ -71,14 +71,14 @@ extension CredentialService {
             return DoneAnswer(text: "the key \(selector) already signs for \(domain)")
         }
         let activation = key.stored.activation(at: await services.state.time().rfc3339)
-        try await putInEffect([activation.write], as: "\(domain): \(selector)")
+        try await activateRecords([activation.write], as: "\(domain): \(selector)")
         return DoneAnswer(text: "the key \(selector) now signs for \(domain)")
     }
 
     package func removeDomain(_ name: String) async throws(ServiceError) -> DoneAnswer {
         let keys = try await managedKeys(name)
         let domain = keys[0].key.domain
-        try await putInEffect(keys.flatMap(\.removals), as: domain)
+        try await activateRecords(keys.flatMap(\.removals), as: domain)
         let effect =
             fileKeys.contains { $0.domain == domain }
             ? "its keys in the dkim setting still sign" : "its new mail is no longer signed with them"
@@ -116,7 +116,7 @@ extension CredentialService {
             created: max(now, WallTime(milliseconds: keys.first?.stored.created ?? 0) + .milliseconds(1)).milliseconds)
         guard let added = ManagedKey(new) else { throw ServiceError("OpenSSL cannot read the key again", .failed) }
         let retired = keys.filter { $0.state == .retired }.flatMap(\.removals)
-        try await putInEffect([new.write] + retired, as: "\(domain): \(selector)")
+        try await activateRecords([new.write] + retired, as: "\(domain): \(selector)")
         let kept = keys.filter { $0.state != .retired }
         return DomainsAnswer.Domain(name: domain, keys: ([added] + kept).map { DomainsAnswer.Key($0) })
     }

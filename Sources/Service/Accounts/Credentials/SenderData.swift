@@ -56,7 +56,7 @@ extension CredentialService {
         -> RemovedCredential
     {
         let name = credential.name
-        try await putInEffect([credential.removal], as: name)
+        try await activateRecords([credential.removal], as: name)
         var (answer, action) = (RemovedCredential(text: text), ActionRequest(verb: "hold"))
         (action.filter, action.dryRun, action.reason) = (.init(), !hold, "\(name) was removed")
         action.filter?.user = name

@@ -16,74 +16,74 @@ struct Metrics {
         requests: [RequestCounts.Key: UInt64], events: EventLog.Counts? = nil
     ) -> String {
         var metrics = Metrics()
-        metrics.messages(status, facts)
-        metrics.requests(requests)
-        metrics.events(events)
-        metrics.queue(status, ownQueue(status, facts, view))
-        metrics.outcome(view)
-        metrics.times(status, facts)
-        metrics.upstreams(status)
-        metrics.cluster(status, facts, view, clocks)
-        metrics.machine(status, facts, view)
+        metrics.addMessages(status, facts)
+        metrics.addRequests(requests)
+        metrics.addEvents(events)
+        metrics.addQueue(status, ownQueue(status, facts, view))
+        metrics.addOutcome(view)
+        metrics.addDurations(status, facts)
+        metrics.addUpstreams(status)
+        metrics.addCluster(status, facts, view, clocks)
+        metrics.addMachine(status, facts, view)
         return metrics.text
     }
 
-    private mutating func messages(_ status: NodeStatus, _ facts: NodeFacts) {
-        header("baton_messages_accepted_total", "counter", "Messages accepted with 250 since the process started.")
-        sample("baton_messages_accepted_total", [], Double(status.counters.accepted))
-        header(
+    private mutating func addMessages(_ status: NodeStatus, _ facts: NodeFacts) {
+        addHeader("baton_messages_accepted_total", "counter", "Messages accepted with 250 since the process started.")
+        addSample("baton_messages_accepted_total", [], Double(status.counters.accepted))
+        addHeader(
             "baton_messages_repeated_total", "counter",
             "Duplicate submissions from clients that missed the first 250; each is delivered once.")
-        sample("baton_messages_repeated_total", [], Double(status.counters.repeated))
-        header("baton_smtp_refusals_total", "counter", "Client commands and messages rejected, by code and reason.")
+        addSample("baton_messages_repeated_total", [], Double(status.counters.repeated))
+        addHeader("baton_smtp_refusals_total", "counter", "Client commands and messages rejected, by code and reason.")
         for (key, count) in facts.refusals.sorted(by: { ($0.key.code, $0.key.reason) < ($1.key.code, $1.key.reason) }) {
-            sample("baton_smtp_refusals_total", [("code", String(key.code)), ("reason", key.reason)], Double(count))
+            addSample("baton_smtp_refusals_total", [("code", String(key.code)), ("reason", key.reason)], Double(count))
         }
-        results(status.counters.results)
-        header(
+        addResults(status.counters.results)
+        addHeader(
             "baton_feedback_total", "counter",
             "Feedback events received after an upstream's 250, by upstream and event.")
         let heard = facts.feedback.sorted { ($0.key.upstream, $0.key.event) < ($1.key.upstream, $1.key.event) }
         for (key, count) in heard {
-            sample("baton_feedback_total", [("upstream", key.upstream), ("event", key.event)], Double(count))
+            addSample("baton_feedback_total", [("upstream", key.upstream), ("event", key.event)], Double(count))
         }
-        header("baton_takeovers_total", "counter", "Journals claimed, at startup or from other nodes.")
-        sample("baton_takeovers_total", [], Double(status.counters.takeovers))
-        header(
+        addHeader("baton_takeovers_total", "counter", "Journals claimed, at startup or from other nodes.")
+        addSample("baton_takeovers_total", [], Double(status.counters.takeovers))
+        addHeader(
             "baton_uncertain_total", "counter", "Recipients that may have been delivered without a recorded outcome.")
-        sample("baton_uncertain_total", [], Double(status.counters.uncertain))
-        header(
+        addSample("baton_uncertain_total", [], Double(status.counters.uncertain))
+        addHeader(
             "baton_suppressed_total", "counter",
             "Recipients refused or failed because they are on the suppression list.")
-        sample("baton_suppressed_total", [], Double(status.counters.suppressed))
-        header("baton_bounces_dropped_total", "counter", "Bounces dropped because they could not be delivered.")
-        sample("baton_bounces_dropped_total", [], Double(status.counters.bouncesDropped))
-        header("baton_resent_total", "counter", "Recipients queued again after an upstream had accepted them.")
-        sample("baton_resent_total", [], Double(status.counters.resent))
-        header("baton_kept_dropped_total", "counter", "Kept recipients discarded early for lack of room.")
-        sample("baton_kept_dropped_total", [], Double(status.counters.keptDropped))
+        addSample("baton_suppressed_total", [], Double(status.counters.suppressed))
+        addHeader("baton_bounces_dropped_total", "counter", "Bounces dropped because they could not be delivered.")
+        addSample("baton_bounces_dropped_total", [], Double(status.counters.bouncesDropped))
+        addHeader("baton_resent_total", "counter", "Recipients queued again after an upstream had accepted them.")
+        addSample("baton_resent_total", [], Double(status.counters.resent))
+        addHeader("baton_kept_dropped_total", "counter", "Kept recipients discarded early for lack of room.")
+        addSample("baton_kept_dropped_total", [], Double(status.counters.keptDropped))
     }
 
-    private mutating func requests(_ counts: [RequestCounts.Key: UInt64]) {
-        header("baton_api_requests_total", "counter", "Requests to the sending API, by API and HTTP status.")
+    private mutating func addRequests(_ counts: [RequestCounts.Key: UInt64]) {
+        addHeader("baton_api_requests_total", "counter", "Requests to the sending API, by API and HTTP status.")
         for (key, count) in counts.sorted(by: { ($0.key.api, $0.key.status) < ($1.key.api, $1.key.status) }) {
-            sample("baton_api_requests_total", [("api", key.api), ("status", String(key.status))], Double(count))
+            addSample("baton_api_requests_total", [("api", key.api), ("status", String(key.status))], Double(count))
         }
     }
 
-    private mutating func events(_ counts: EventLog.Counts?) {
+    private mutating func addEvents(_ counts: EventLog.Counts?) {
         for (name, help, count) in [
             ("baton_webhook_events_delivered_total", "Events that this node delivered to webhooks.", counts?.delivered),
             ("baton_webhook_events_dropped_total", "Events that webhooks did not accept in time.", counts?.dropped),
             ("baton_events_lost_total", "Events that this node could not store.", counts?.lost),
         ] {
-            header(name, "counter", help)
-            sample(name, [], Double(count ?? 0))
+            addHeader(name, "counter", help)
+            addSample(name, [], Double(count ?? 0))
         }
     }
 
-    private mutating func results(_ counts: [NodeCounters.ResultKey: UInt64]) {
-        header(
+    private mutating func addResults(_ counts: [NodeCounters.ResultKey: UInt64]) {
+        addHeader(
             "baton_results_total", "counter", "Delivery results per recipient, by upstream, provider, status and class."
         )
         let named = Metrics.largest(counts.map { ($0.key.provider, Double($0.value)) })
@@ -102,7 +102,7 @@ struct Metrics {
                 ("upstream", key.upstream), ("provider", key.provider), ("status", key.status),
                 ("class", key.replyClass),
             ]
-            sample("baton_results_total", labels, Double(count))
+            addSample("baton_results_total", labels, Double(count))
         }
     }
 
@@ -127,104 +127,108 @@ struct Metrics {
         return queue
     }
 
-    private mutating func queue(_ status: NodeStatus, _ queue: QueueStatus) {
-        header("baton_queue_messages", "gauge", "Queued messages by state.")
+    private mutating func addQueue(_ status: NodeStatus, _ queue: QueueStatus) {
+        addHeader("baton_queue_messages", "gauge", "Queued messages by state.")
         let states = [
             ("due", queue.due), ("sending", queue.sending), ("retrying", queue.retrying),
             ("waiting_for_upstream", queue.waitingForUpstream), ("held", queue.held),
             ("scheduled", queue.scheduled), ("cancelled", queue.cancelled ?? 0),
         ]
-        for (state, count) in states { sample("baton_queue_messages", [("state", state)], Double(count)) }
-        header("baton_queue_bytes", "gauge", "Total size of queued messages in bytes.")
-        sample("baton_queue_bytes", [], Double(queue.bytes))
-        header("baton_kept_messages", "gauge", "Messages kept until their upstream confirms the delivery.")
-        sample("baton_kept_messages", [], Double(queue.kept ?? 0))
-        header("baton_kept_bytes", "gauge", "Total size of kept messages in bytes.")
-        sample("baton_kept_bytes", [], Double(queue.keptBytes ?? 0))
-        header(
+        for (state, count) in states { addSample("baton_queue_messages", [("state", state)], Double(count)) }
+        addHeader("baton_queue_bytes", "gauge", "Total size of queued messages in bytes.")
+        addSample("baton_queue_bytes", [], Double(queue.bytes))
+        addHeader("baton_kept_messages", "gauge", "Messages kept until their upstream confirms the delivery.")
+        addSample("baton_kept_messages", [], Double(queue.kept ?? 0))
+        addHeader("baton_kept_bytes", "gauge", "Total size of kept messages in bytes.")
+        addSample("baton_kept_bytes", [], Double(queue.keptBytes ?? 0))
+        addHeader(
             "baton_queue_oldest_seconds", "gauge",
             "Age of the oldest message (any), and the longest wait of a message that is due (due).")
         let oldest = max(0, queue.oldest?.ageSeconds ?? 0)
-        sample("baton_queue_oldest_seconds", [("state", "any")], oldest)
-        sample("baton_queue_oldest_seconds", [("state", "due")], queue.oldestDueSeconds ?? 0)
+        addSample("baton_queue_oldest_seconds", [("state", "any")], oldest)
+        addSample("baton_queue_oldest_seconds", [("state", "due")], queue.oldestDueSeconds ?? 0)
     }
 
-    private mutating func outcome(_ view: StatusAnswer) {
+    private mutating func addOutcome(_ view: StatusAnswer) {
         guard let outcome = view.outcome, let flow = view.flow?.all else { return }
-        header("baton_accepted_ratio", "gauge", "Fraction of the last minute's submissions that were not deferred.")
-        sample("baton_accepted_ratio", [], outcome.acceptedShare)
-        header("baton_in_time_ratio", "gauge", "Fraction of the last minute's due mail that left in time.")
-        sample("baton_in_time_ratio", [], outcome.inTimeShare)
-        header("baton_recent_messages", "gauge", "The counts behind those two ratios, by outcome.")
+        addHeader("baton_accepted_ratio", "gauge", "Fraction of the last minute's submissions that were not deferred.")
+        addSample("baton_accepted_ratio", [], outcome.acceptedShare)
+        addHeader("baton_in_time_ratio", "gauge", "Fraction of the last minute's due mail that left in time.")
+        addSample("baton_in_time_ratio", [], outcome.inTimeShare)
+        addHeader("baton_recent_messages", "gauge", "The counts behind those two ratios, by outcome.")
         let counts = [
             ("accepted", flow.accepted), ("deferred", flow.deferred), ("in_time", flow.inTime), ("late", flow.late),
             ("waiting", flow.waiting), ("rejected", flow.rejected),
         ]
-        for (name, count) in counts { sample("baton_recent_messages", [("outcome", name)], Double(count)) }
-        header("baton_delivering", "gauge", "0 while this node delivers no mail although it should, or could not.")
-        sample("baton_delivering", [], outcome.delivery == .stopped ? 0 : 1)
+        for (name, count) in counts { addSample("baton_recent_messages", [("outcome", name)], Double(count)) }
+        addHeader("baton_delivering", "gauge", "0 while this node delivers no mail although it should, or could not.")
+        addSample("baton_delivering", [], outcome.delivery == .stopped ? 0 : 1)
     }
 
-    private mutating func times(_ status: NodeStatus, _ facts: NodeFacts) {
-        histogram(
+    private mutating func addDurations(_ status: NodeStatus, _ facts: NodeFacts) {
+        addHistogram(
             "baton_accept_seconds", "Time from a message's last byte to the 250 reply.", status.counters.acceptTime)
-        histogram("baton_sync_seconds", "Duration of each disk write and sync.", facts.syncTime)
-        histogram(
+        addHistogram("baton_sync_seconds", "Duration of each disk write and sync.", facts.syncTime)
+        addHistogram(
             "baton_time_to_send_seconds", "Time from acceptance to an upstream's 250 reply.", status.counters.timeToSend
         )
     }
 
-    private mutating func upstreams(_ status: NodeStatus) {
-        header("baton_upstream_up", "gauge", "Whether an upstream accepts mail.")
+    private mutating func addUpstreams(_ status: NodeStatus) {
+        addHeader("baton_upstream_up", "gauge", "Whether an upstream accepts mail.")
         for upstream in status.upstreams {
             // An upstream that fails only some mail counts as up, so that it triggers no outage alert. Other metrics cover it.
             let failsInPart = upstream.state == .partial && upstream.trouble != nil && upstream.downAt.isEmpty
             let isUp = upstream.state == .up || upstream.state == .ramping || failsInPart
-            sample("baton_upstream_up", [("upstream", upstream.name)], isUp ? 1 : 0)
+            addSample("baton_upstream_up", [("upstream", upstream.name)], isUp ? 1 : 0)
         }
-        header("baton_upstream_connections", "gauge", "Open connections to an upstream.")
+        addHeader("baton_upstream_connections", "gauge", "Open connections to an upstream.")
         for upstream in status.upstreams {
-            sample("baton_upstream_connections", [("upstream", upstream.name)], Double(upstream.connections))
+            addSample("baton_upstream_connections", [("upstream", upstream.name)], Double(upstream.connections))
         }
-        header("baton_upstream_limit_used_ratio", "gauge", "Fraction of an upstream's limit that is in use, by limit.")
+        addHeader(
+            "baton_upstream_limit_used_ratio", "gauge", "Fraction of an upstream's limit that is in use, by limit.")
         for upstream in status.upstreams {
             let share = Double(upstream.connections) / Double(max(1, upstream.maximumConnections))
-            sample(
+            addSample(
                 "baton_upstream_limit_used_ratio", [("upstream", upstream.name), ("limit", "connections")], share)
             for limit in upstream.limits where limit.limit > 0 && limit.name != "connections" {
-                sample(
+                addSample(
                     "baton_upstream_limit_used_ratio", [("upstream", upstream.name), ("limit", limit.name)],
                     limit.used / limit.limit)
             }
         }
-        trouble(status.upstreams)
-        trust(status.trust)
+        addUpstreamTrouble(status.upstreams)
+        addTrust(status.trust)
     }
 
-    private mutating func trouble(_ upstreams: [UpstreamStatus]) {
-        header("baton_upstream_failure_ratio", "gauge", "Fraction of a failing upstream's transactions that fail.")
+    private mutating func addUpstreamTrouble(_ upstreams: [UpstreamStatus]) {
+        addHeader("baton_upstream_failure_ratio", "gauge", "Fraction of a failing upstream's transactions that fail.")
         for upstream in upstreams {
-            sample("baton_upstream_failure_ratio", [("upstream", upstream.name)], upstream.trouble?.failureShare ?? 0)
+            addSample(
+                "baton_upstream_failure_ratio", [("upstream", upstream.name)], upstream.trouble?.failureShare ?? 0)
         }
-        header("baton_upstream_delay_seconds", "gauge", "Time that a slow upstream takes to reply; 0 unless slow.")
+        addHeader("baton_upstream_delay_seconds", "gauge", "Time that a slow upstream takes to reply; 0 unless slow.")
         for upstream in upstreams {
-            sample("baton_upstream_delay_seconds", [("upstream", upstream.name)], upstream.trouble?.delaySeconds ?? 0)
+            addSample(
+                "baton_upstream_delay_seconds", [("upstream", upstream.name)], upstream.trouble?.delaySeconds ?? 0)
         }
-        header("baton_upstream_ejected", "gauge", "Whether an upstream is ejected for some or all mail.")
+        addHeader("baton_upstream_ejected", "gauge", "Whether an upstream is ejected for some or all mail.")
         for upstream in upstreams {
             let isEjected = upstream.trouble?.ejectedFor.isEmpty == false
-            sample("baton_upstream_ejected", [("upstream", upstream.name)], isEjected ? 1 : 0)
+            addSample("baton_upstream_ejected", [("upstream", upstream.name)], isEjected ? 1 : 0)
         }
-        header("baton_upstream_failure_info", "gauge", "1 for the codes of a failing upstream's last failure.")
+        addHeader("baton_upstream_failure_info", "gauge", "1 for the codes of a failing upstream's last failure.")
         for upstream in upstreams {
             guard let trouble = upstream.trouble else { continue }
             let codes = Metrics.codes(of: trouble.reply ?? "")
-            sample("baton_upstream_failure_info", [("upstream", upstream.name), ("reply", codes)], 1)
+            addSample("baton_upstream_failure_info", [("upstream", upstream.name), ("reply", codes)], 1)
         }
-        header("baton_upstream_failovers_total", "counter", "Times that mail left a failing or slow upstream.")
+        addHeader("baton_upstream_failovers_total", "counter", "Times that mail left a failing or slow upstream.")
         for upstream in upstreams {
             for (other, count) in (upstream.failovers ?? [:]).sorted(by: { $0.key < $1.key }) {
-                sample("baton_upstream_failovers_total", [("upstream", upstream.name), ("to", other)], Double(count))
+                addSample(
+                    "baton_upstream_failovers_total", [("upstream", upstream.name), ("to", other)], Double(count))
             }
         }
     }
@@ -242,8 +246,8 @@ struct Metrics {
     }
 
     /// Trust scores (0 to 100) of the upstream and provider pairs with bad results. Fully trusted pairs are omitted.
-    private mutating func trust(_ pairs: [NodeStatus.PairTrust]) {
-        header("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
+    private mutating func addTrust(_ pairs: [NodeStatus.PairTrust]) {
+        addHeader("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
         let named = Metrics.largest(pairs.map { ($0.provider, Double(100 - $0.trust)) })
         var lowest: [String: [String: Int]] = [:]
         for pair in pairs {
@@ -253,82 +257,85 @@ struct Metrics {
         }
         for (upstream, providers) in lowest.sorted(by: { $0.key < $1.key }) {
             for (provider, value) in providers.sorted(by: { $0.key < $1.key }) {
-                sample("baton_trust", [("upstream", upstream), ("provider", provider)], Double(value))
+                addSample("baton_trust", [("upstream", upstream), ("provider", provider)], Double(value))
             }
         }
     }
 
-    private mutating func cluster(
+    private mutating func addCluster(
         _ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer, _ clocks: [String: Double]
     ) {
-        header("baton_journals", "gauge", "Journals by this node's role in them.")
+        addHeader("baton_journals", "gauge", "Journals by this node's role in them.")
         for role in [NodeStatus.JournalStatus.Role.owner, .takingOver, .claiming, .replica, .blind] {
             let label = role.rawValue.replacing(" ", with: "_")
-            sample("baton_journals", [("role", label)], Double(status.journals.count { $0.role == role }))
+            addSample("baton_journals", [("role", label)], Double(status.journals.count { $0.role == role }))
         }
-        header("baton_journals_lacking_copy", "gauge", "Journals owned by this node that lost a copy with a disk.")
+        addHeader("baton_journals_lacking_copy", "gauge", "Journals owned by this node that lost a copy with a disk.")
         let mine = view.journals.filter { $0.owner == facts.name }
-        sample("baton_journals_lacking_copy", [], Double(mine.count { $0.isLackingCopy }))
-        header(
+        addSample("baton_journals_lacking_copy", [], Double(mine.count { $0.isLackingCopy }))
+        addHeader(
             "baton_copy_lag_bytes", "gauge",
             "Bytes by which a peer's copies lag behind the journals owned by this node.")
         for node in view.nodes where node.name != facts.name {
             let lag = mine.flatMap(\.copies).filter { $0.node == node.name && !$0.lost }.compactMap(\.lagBytes)
-            sample("baton_copy_lag_bytes", [("peer", node.name)], Double(lag.reduce(0, +)))
+            addSample("baton_copy_lag_bytes", [("peer", node.name)], Double(lag.reduce(0, +)))
         }
-        header("baton_peer_up", "gauge", "Whether this node receives heartbeats from a peer.")
+        addHeader("baton_peer_up", "gauge", "Whether this node receives heartbeats from a peer.")
         for node in view.nodes where node.name != facts.name {
-            sample("baton_peer_up", [("peer", node.name)], node.alive && node.seenBy.contains(facts.name) ? 1 : 0)
+            addSample("baton_peer_up", [("peer", node.name)], node.alive && node.seenBy.contains(facts.name) ? 1 : 0)
         }
-        header("baton_clock_offset_seconds", "gauge", "Seconds by which a peer's wall clock is ahead of this node's.")
+        addHeader(
+            "baton_clock_offset_seconds", "gauge", "Seconds by which a peer's wall clock is ahead of this node's.")
         for (node, offset) in clocks.sorted(by: { $0.key < $1.key }) {
-            sample("baton_clock_offset_seconds", [("peer", node)], offset)
+            addSample("baton_clock_offset_seconds", [("peer", node)], offset)
         }
-        header(
+        addHeader(
             "baton_nodes_may_fail", "gauge",
             "Number of nodes that can fail without stopping mail, as seen by this node.")
-        sample("baton_nodes_may_fail", [], Double(view.copies.mayFail))
-        header("baton_copies_fewest", "gauge", "Lowest number of copies that any message has on live nodes.")
-        sample("baton_copies_fewest", [], Double(view.copies.fewest))
-        header("baton_copies_wanted", "gauge", "Number of copies of each new message (cluster.replicas).")
-        sample("baton_copies_wanted", [], Double(view.copies.wanted))
+        addSample("baton_nodes_may_fail", [], Double(view.copies.mayFail))
+        addHeader("baton_copies_fewest", "gauge", "Lowest number of copies that any message has on live nodes.")
+        addSample("baton_copies_fewest", [], Double(view.copies.fewest))
+        addHeader("baton_copies_wanted", "gauge", "Number of copies of each new message (cluster.replicas).")
+        addSample("baton_copies_wanted", [], Double(view.copies.wanted))
     }
 
-    private mutating func machine(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) {
-        header("baton_ready", "gauge", "Whether the node can accept mail.")
-        sample("baton_ready", [], status.isReady ? 1 : 0)
-        header("baton_degraded", "gauge", "Whether the verdict of baton status is degraded, as seen by this node.")
-        sample("baton_degraded", [], view.verdict == .degraded ? 1 : 0)
-        header("baton_smtp_connections", "gauge", "Open SMTP client connections.")
-        sample("baton_smtp_connections", [], Double(facts.clientConnections))
-        header("baton_disk_free_bytes", "gauge", "Free space of the data directory's file system.")
-        sample("baton_disk_free_bytes", [], Double(status.diskFree.bytes))
+    private mutating func addMachine(_ status: NodeStatus, _ facts: NodeFacts, _ view: StatusAnswer) {
+        addHeader("baton_ready", "gauge", "Whether the node can accept mail.")
+        addSample("baton_ready", [], status.isReady ? 1 : 0)
+        addHeader("baton_degraded", "gauge", "Whether the verdict of baton status is degraded, as seen by this node.")
+        addSample("baton_degraded", [], view.verdict == .degraded ? 1 : 0)
+        addHeader("baton_smtp_connections", "gauge", "Open SMTP client connections.")
+        addSample("baton_smtp_connections", [], Double(facts.clientConnections))
+        addHeader("baton_disk_free_bytes", "gauge", "Free space of the data directory's file system.")
+        addSample("baton_disk_free_bytes", [], Double(status.diskFree.bytes))
         if !facts.certificates.isEmpty {
             let name = "baton_certificate_expiry_timestamp_seconds"
-            header(name, "gauge", "Expiry time of a certificate that is presented to clients or upstreams.")
+            addHeader(name, "gauge", "Expiry time of a certificate that is presented to clients or upstreams.")
             for shown in facts.certificates {
-                sample(name, [("file", shown.file)], Double(shown.certificate.expiry?.milliseconds ?? 0) / 1000)
+                addSample(name, [("file", shown.file)], Double(shown.certificate.expiry?.milliseconds ?? 0) / 1000)
             }
-            header("baton_certificate_lifetime_seconds", "gauge", "Length of a certificate's validity period.")
+            addHeader("baton_certificate_lifetime_seconds", "gauge", "Length of a certificate's validity period.")
             for shown in facts.certificates {
-                sample(
+                addSample(
                     "baton_certificate_lifetime_seconds", [("file", shown.file)], shown.certificate.lifetime.inSeconds)
             }
-            header(
+            addHeader(
                 "baton_tls_handshakes_total", "counter", "TLS handshakes started by clients, by result.")
             let results = [
                 ("done", facts.handshakes.succeeded), ("failed", facts.handshakes.failed),
                 ("refused", facts.handshakes.refused),
             ]
-            for (result, count) in results { sample("baton_tls_handshakes_total", [("result", result)], Double(count)) }
+            for (result, count) in results {
+                addSample("baton_tls_handshakes_total", [("result", result)], Double(count))
+            }
         }
-        header("baton_problem", "gauge", "1 for each problem that baton status shows, also as part of another.")
+        addHeader("baton_problem", "gauge", "1 for each problem that baton status shows, also as part of another.")
         // Two problems may share a name (two upstreams down), but a sample must not appear twice.
-        for name in Set(view.allProblems.map(\.name)).sorted() { sample("baton_problem", [("name", name)], 1) }
-        header("baton_build_info", "gauge", "Always 1; the version is the label.")
-        sample("baton_build_info", [("version", BatonVersion.current)], 1)
-        header("baton_uptime_seconds", "gauge", "Seconds since the process started.")
-        sample("baton_uptime_seconds", [], facts.upFor.inSeconds)
+        for name in Set(view.allProblems.map(\.name)).sorted() { addSample("baton_problem", [("name", name)], 1) }
+        addHeader("baton_build_info", "gauge", "Always 1; the version is the label.")
+        addSample("baton_build_info", [("version", BatonVersion.current)], 1)
+        addHeader("baton_uptime_seconds", "gauge", "Seconds since the process started.")
+        addSample("baton_uptime_seconds", [], facts.upFor.inSeconds)
     }
 
     // MARK: The format
@@ -340,21 +347,21 @@ struct Metrics {
         .seconds(10), .seconds(60), .seconds(600), .seconds(3600),
     ]
 
-    private mutating func histogram(_ name: String, _ help: String, _ histogram: Histogram) {
-        header(name, "histogram", help)
+    private mutating func addHistogram(_ name: String, _ help: String, _ histogram: Histogram) {
+        addHeader(name, "histogram", help)
         for bound in Metrics.bounds {
-            sample(name + "_bucket", [("le", number(bound.inSeconds))], Double(histogram.countAtMost(bound)))
+            addSample(name + "_bucket", [("le", number(bound.inSeconds))], Double(histogram.countAtMost(bound)))
         }
-        sample(name + "_bucket", [("le", "+Inf")], Double(histogram.count))
-        sample(name + "_sum", [], histogram.sum)
-        sample(name + "_count", [], Double(histogram.count))
+        addSample(name + "_bucket", [("le", "+Inf")], Double(histogram.count))
+        addSample(name + "_sum", [], histogram.sum)
+        addSample(name + "_count", [], Double(histogram.count))
     }
 
-    private mutating func header(_ name: String, _ type: String, _ help: String) {
+    private mutating func addHeader(_ name: String, _ type: String, _ help: String) {
         text += "# HELP \(name) \(help)\n# TYPE \(name) \(type)\n"
     }
 
-    private mutating func sample(_ name: String, _ labels: [(String, String)], _ value: Double) {
+    private mutating func addSample(_ name: String, _ labels: [(String, String)], _ value: Double) {
         text += name
         if !labels.isEmpty {
             text += "{" + labels.map { "\($0)=\($1.prometheusQuoted)" }.joined(separator: ",") + "}"

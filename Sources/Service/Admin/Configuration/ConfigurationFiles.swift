@@ -63,10 +63,10 @@ package actor ConfigurationFiles {
     nonisolated var node: String { handle.configuration.node.name }
 
     /// Reloads the configuration file. If the file is invalid, the old configuration stays in effect unchanged.
-    package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await inTurn { await self.load() } }
+    package func reload() async -> Result<ReloadOutcome, ReloadRefusal> { await runSerially { await self.load() } }
 
     func perform(_ step: ConfigurationStep, _ new: ConfigurationSnapshot?) async -> ConfigurationAnswer.Node {
-        await inTurn { await self.change(step, new) }
+        await runSerially { await self.change(step, new) }
     }
 
     /// Makes a configuration available to peers, and returns its digest. Files that the request lacks are read locally.
@@ -99,7 +99,7 @@ package actor ConfigurationFiles {
     private static let concurrentChange = ServiceError(
         "another config apply ran at the same time; try again", .conflict)
 
-    private func inTurn<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
+    private func runSerially<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
         let turn = Task { [lastTurn] in
             await lastTurn?.value
             return await work()
@@ -121,7 +121,7 @@ package actor ConfigurationFiles {
             running = snapshot
             return .success(outcome)
         } catch {
-            handle.reloadRefused("\(error)")
+            handle.recordFailedReload("\(error)")
             return .failure(ReloadRefusal(text: "\(error)"))
         }
     }

@@ -64,7 +64,7 @@ struct AudienceSurvey: Sendable {
                 let review = try result.get()
                 missing.formUnion(review.missing)
                 found = review.faults + review.missing.map { "has no value for \($0)" }
-                let message = try await sender.rehearse(to: .init(contact))
+                let message = try await sender.composeSample(to: .init(contact))
                 (hasContent, isSigned) = (hasContent || !review.isEmpty, message.isSigned)
                 if message.htmlBytes > Self.clippedSize {
                     found.append(

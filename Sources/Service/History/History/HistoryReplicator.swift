@@ -69,7 +69,7 @@ package final class HistoryReplicator: Sendable {
         var pause = HistoryReplicator.pauses.lowerBound
         while !Task.isCancelled {
             let quarantines = services.history?.condition.quarantines
-            if let history = services.history, await round(history, &copying) {
+            if let history = services.history, await runRound(history, &copying) {
                 pause = HistoryReplicator.pauses.lowerBound
             } else if services.history == nil {
                 await fetchErasures()
@@ -96,7 +96,7 @@ package final class HistoryReplicator: Sendable {
     }
 
     /// Returns whether the next round should follow soon.
-    private func round(_ history: HistoryFollower, _ copying: inout HistoryCopying) async -> Bool {
+    private func runRound(_ history: HistoryFollower, _ copying: inout HistoryCopying) async -> Bool {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
         let situation = self.situation(members, history)

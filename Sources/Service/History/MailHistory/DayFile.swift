@@ -322,7 +322,7 @@ final class DayFile {
     }
 
     /// Records a spam complaint. Only one node receives the report, so it is not counted under a journal.
-    func complained(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
+    func recordComplaint(_ message: MessageID, _ address: String, provider: (String) -> String) throws(DatabaseError) {
         try commit()
         // Drop the cached rows, which the update below would make stale.
         rows = [:]

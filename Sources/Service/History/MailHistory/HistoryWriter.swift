@@ -174,24 +174,28 @@ package final class HistoryWriter {
         switch frame.record {
         case .accept(let accept):
             guard let day = try day(of: accept.id, number, journal, nodes) else { return }
-            try accepted(accept, subject(frame), in: day)
+            try applyAccept(accept, subject(frame), in: day)
         case .outcome(let outcome):
             let day = try day(of: outcome.message, number, journal, nodes)
-            if let day { for result in outcome.results { try ended(result, outcome, in: day) } }
+            if let day { for result in outcome.results { try applyOutcome(result, outcome, in: day) } }
             guard let notice = outcome.notice else { return }
             // Around midnight, a bounce may belong to a later day than the original message.
             let isOther = RowKey.day(of: notice.id.ulid.time) != RowKey.day(of: outcome.message.ulid.time)
             if let day = isOther ? try self.day(of: notice.id, number, journal, nodes) : day {
-                try accepted(notice, "", in: day)
+                try applyAccept(notice, "", in: day)
             }
         case .hold(let command):
             try change(command, to: command.removal == nil ? .held : .cancelled, number, journal, nodes)
         case .release(let command): try change(command, to: .waiting, number, journal, nodes)
         case .cancel(let command): try change(command, to: .cancelled, number, journal, nodes)
         case .uncertain(let command):
-            if let day = try day(of: command.message, number, journal, nodes) { try marked(command, in: day) }
+            if let day = try day(of: command.message, number, journal, nodes) {
+                try applyUncertainMark(command, in: day)
+            }
         case .resend(let command, let upstream):
-            if let day = try day(of: command.message, number, journal, nodes) { try resent(command, upstream, in: day) }
+            if let day = try day(of: command.message, number, journal, nodes) {
+                try applyResend(command, upstream, in: day)
+            }
         default: break
         }
     }
@@ -217,7 +221,7 @@ package final class HistoryWriter {
 
     // MARK: Messages
 
-    private func accepted(_ accept: AcceptRecord, _ subject: String, in day: DayFile) throws(DatabaseError) {
+    private func applyAccept(_ accept: AcceptRecord, _ subject: String, in day: DayFile) throws(DatabaseError) {
         let sender = accept.reversePath.map { String(lowercasing: $0[...]).withoutInvisibles } ?? ""
         let messageID = String(decoding: accept.messageIDField.prefix(255), as: UTF8.self)
         // An archive copy belongs to no user, so that API keys do not see it.
@@ -244,7 +248,7 @@ package final class HistoryWriter {
         }
     }
 
-    private func ended(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile)
+    private func applyOutcome(_ result: Journal.RecipientResult, _ outcome: OutcomeRecord, in day: DayFile)
         throws(DatabaseError)
     {
         try day.change(outcome.message, result.recipient) { row in
@@ -276,7 +280,7 @@ package final class HistoryWriter {
     }
 
     /// Records a resend. Its note subtracts the first delivery from the totals, so that the recipient counts once.
-    private func resent(_ command: CommandRecord, _ upstream: String, in day: DayFile) throws(DatabaseError) {
+    private func applyResend(_ command: CommandRecord, _ upstream: String, in day: DayFile) throws(DatabaseError) {
         var note = MailNote(.resent, at: command.time)
         (note.upstream, note.serial) = (upstream, command.time.milliseconds)
         for recipient in command.recipients {
@@ -292,7 +296,7 @@ package final class HistoryWriter {
         }
     }
 
-    private func marked(_ command: CommandRecord, in day: DayFile) throws(DatabaseError) {
+    private func applyUncertainMark(_ command: CommandRecord, in day: DayFile) throws(DatabaseError) {
         var note = MailNote(.uncertain, at: command.time)
         note.text = command.reason
         for recipient in try recipients(of: command, in: day) {
@@ -386,8 +390,8 @@ package final class HistoryWriter {
     }
 
     /// Records a recipient's spam complaint about a message.
-    package func complained(_ message: MessageID, by address: String) throws(DatabaseError) {
-        try open(RowKey.day(of: message.ulid.time))?.complained(message, address, provider: classifier.provider)
+    package func recordComplaint(_ message: MessageID, by address: String) throws(DatabaseError) {
+        try open(RowKey.day(of: message.ulid.time))?.recordComplaint(message, address, provider: classifier.provider)
     }
 
     /// Stores and commits rows from another node, with erased addresses redacted.

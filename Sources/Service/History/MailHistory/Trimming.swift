@@ -22,7 +22,7 @@ extension MailHistory {
     /// - Parameters:
     ///   - close: Called before a day's file is replaced.
     ///   - dropped: Called with each file that lost messages.
-    package func bound(
+    package func enforceLimits(
         _ limits: Limits, now: WallTime, pressure: () -> Pressure, close: (Int) -> Void,
         dropped: (_ name: String, DropReason) -> Void
     ) throws(DatabaseError) {

@@ -82,7 +82,7 @@ final class Deliveries {
             directory: directory.path)
     }
 
-    func take(_ names: PreparedNames?) {
+    func adopt(_ names: PreparedNames?) {
         guard let names else { return }
         if let exchangers {
             exchangers.reload(names.settings, names.resolver)
@@ -162,12 +162,14 @@ final class Deliveries {
         return await exchangers.describe(domain, upstream)
     }
 
-    func attemptCommitted(_ id: ConnectionID, _ transaction: UInt64) { connections[id]?.attemptCommitted(transaction) }
+    func markAttemptCommitted(_ id: ConnectionID, _ transaction: UInt64) {
+        connections[id]?.markAttemptCommitted(transaction)
+    }
     func interrupt(_ id: ConnectionID, _ transaction: UInt64) { connections[id]?.interrupt(transaction) }
     func close(_ id: ConnectionID) { connections[id]?.quit() }
 
-    func breakOffAll() {
-        for connection in connections.values { connection.breakOff() }
+    func abortAll() {
+        for connection in connections.values { connection.abort() }
         for route in routes.values { route.tokens?.stop() }
     }
 }

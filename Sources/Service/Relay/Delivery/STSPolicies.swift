@@ -91,7 +91,7 @@ final class STSPolicies {
         if address == nil { address = (try? await lookUp(host, .aaaa))?.addresses.first }
         guard let address, let thread = await thread() else { return nil }
         let policy = await thread.run { [fetch] in fetch(domain, address, caFile) }
-        giveBack(thread)
+        releaseThread(thread)
         return policy.map { Entry(policy: $0, id: id, fetched: Clock.wall(), checkedAt: now.instant) }
     }
 
@@ -101,7 +101,7 @@ final class STSPolicies {
         return await withUnsafeContinuation { waiting.append($0) }
     }
 
-    private func giveBack(_ thread: WorkThread) {
+    private func releaseThread(_ thread: WorkThread) {
         if waiting.isEmpty { idle.append(thread) } else { waiting.removeFirst().resume(returning: thread) }
     }
 
@@ -143,7 +143,7 @@ final class STSPolicies {
         await thread.run { [bytes = Array(text.utf8), directory] in
             try? writeFile(STSPolicies.fileName, in: directory, bytes)
         }
-        giveBack(thread)
+        releaseThread(thread)
     }
 
     private func load() {

@@ -102,7 +102,7 @@ final class UpstreamConnection {
         handle(.begin(request))
     }
 
-    func attemptCommitted(_ transaction: UInt64) {
+    func markAttemptCommitted(_ transaction: UInt64) {
         guard let index = index(transaction) else { return }
         assigned[index].isCommitted = true
         if assigned[index].isContentDue { sendContent(transaction) } else { finishIfPermitted(transaction) }
@@ -118,7 +118,7 @@ final class UpstreamConnection {
         connection?.close()
     }
 
-    func breakOff() {
+    func abort() {
         isQuitting = true
         connection?.close()
     }
@@ -141,7 +141,7 @@ final class UpstreamConnection {
         var capabilities = session.capabilities
         capabilities.eightBitMIME = true
         deliveries.host.feed(.connected(id, capabilities, remote: opened.remote, tls: opened.tls, opened.facts))
-        await converse(on: connection)
+        await runSession(on: connection)
         connection.close()
         reportEnd()
     }
@@ -293,7 +293,7 @@ final class UpstreamConnection {
     }
 
     /// Watches deadlines until the session ends. Replies are handled in the `whenReadable` callback.
-    private func converse(on connection: Connection) async {
+    private func runSession(on connection: Connection) async {
         connection.whenReadable = { [unowned self] in receive(connection) }
         defer { connection.whenReadable = nil }
         receive(connection)
@@ -326,7 +326,7 @@ final class UpstreamConnection {
     private func receive(_ connection: Connection) {
         while !isOver {
             switch connection.receivePresent() {
-            case .moved: take(connection)
+            case .moved: processInput(connection)
             case .wouldBlock: return
             case _ where isDotWithheld: handle(.connectionEnded("the lease ended before the final dot was sent"))
             case .end: handle(.connectionEnded("closed by the upstream"))
@@ -350,11 +350,11 @@ final class UpstreamConnection {
         } catch {
             return handle(.connectionEnded(error.description))
         }
-        take(connection)
+        processInput(connection)
     }
 
     /// Passes the received bytes to the session, and carries out the resulting actions.
-    private func take(_ connection: Connection) {
+    private func processInput(_ connection: Connection) {
         let mark = assigned.first.map { Activity.begin("delivery", of: $0.transaction.message) }
         defer { mark?.end() }
         connection.input.withUnreadBytes { bytes in
@@ -402,7 +402,7 @@ final class UpstreamConnection {
         case .sendContent(let transaction): sendContent(transaction)
         case .writeDot(let transaction):
             dialogue.add(session.endOfContent, isLogin: false)
-            dialogue.dotWritten()
+            dialogue.markFinalDot()
             // Check the journal's lease just before the socket write, which may be delayed by the loop turn or by queued content.
             connection?.sendCondition = { [unowned self] instant in
                 isDotWithheld = !deliveries.host.permitsFinalDot(transaction, at: instant)
@@ -416,7 +416,7 @@ final class UpstreamConnection {
         case .wait(let kind):
             deadline = timeouts.limit(kind).map { Clock.instant() + $0 } ?? .distantFuture
         case .finished(let result):
-            if let index = index(result.id) { keepDialogue(of: assigned.remove(at: index).transaction, result) }
+            if let index = index(result.id) { saveDialogue(of: assigned.remove(at: index).transaction, result) }
             if !result.connectionUsable { isEndReported = true }
             deliveries.host.feed(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
@@ -427,7 +427,7 @@ final class UpstreamConnection {
         }
     }
 
-    private func keepDialogue(of transaction: Transaction, _ result: TransactionResult) {
+    private func saveDialogue(of transaction: Transaction, _ result: TransactionResult) {
         guard let words = dialogue.end(result.id) else { return }
         deliveries.dialogues.keep(
             words, of: transaction.message, attempt: transaction.attempt, at: upstream, opened?.remote ?? "",

@@ -40,10 +40,10 @@ extension UpstreamConnection {
         for run in content.runs {
             if let slice = content.inMemory(run) { outgoing.write(slice, to: connection) }
         }
-        contentSent(transaction, outgoing, connection)
+        markContentSent(transaction, outgoing, connection)
     }
 
-    private func contentSent(_ transaction: UInt64, _ outgoing: OutgoingContent, _ connection: Connection) {
+    private func markContentSent(_ transaction: UInt64, _ outgoing: OutgoingContent, _ connection: Connection) {
         guard let index = index(transaction) else { return }
         outgoing.finish(on: connection)
         assigned[index].isContentSent = true
@@ -63,7 +63,7 @@ extension UpstreamConnection {
     private func streamContent(
         _ transaction: UInt64, _ content: ContentReference, _ outgoing: OutgoingContent, _ connection: Connection
     ) async {
-        await deliveries.host.written(content)
+        await deliveries.host.waitUntilWritten(content)
         guard index(transaction) != nil else { return }
         for run in content.runs {
             if let slice = content.inMemory(run) {
@@ -90,7 +90,7 @@ extension UpstreamConnection {
                 guard await flushed(connection) else { return }
             }
         }
-        contentSent(transaction, outgoing, connection)
+        markContentSent(transaction, outgoing, connection)
     }
 
     /// Waits for the output to drain. Returns false after a timeout or a connection error.

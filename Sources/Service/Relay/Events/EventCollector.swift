@@ -45,7 +45,7 @@ final class EventCollector: @unchecked Sendable {
             if isCurrent.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.patience {
                 let journals = await host.loop.perform { () -> [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] in
                     host.eventHost?.followWebhooks()
-                    return host.isStopped ? [] : host.borrow { $0.journalsToCollect() }
+                    return host.isStopped ? [] : host.withNode { $0.journalsToCollect() }
                 }
                 await thread.run {
                     [self, epochs = Dictionary(uniqueKeysWithValues: journals.map { ($0.id, $0.epoch) })] in

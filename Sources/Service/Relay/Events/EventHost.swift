@@ -73,16 +73,16 @@ package final class EventHost: @unchecked Sendable {
 
     /// Starts and stops webhook senders to match the webhooks in the cluster records.
     func followWebhooks() {
-        let changes = host.borrow { $0.recordChanges(ofKind: Node.webhookKind) }
+        let changes = host.withNode { $0.recordChanges(ofKind: Node.webhookKind) }
         guard changes != recordChanges else { return }
         recordChanges = changes
-        let webhooks = host.borrow { $0.records(prefix: Webhook.recordPrefix, at: Clock.now()) }.compactMap {
+        let webhooks = host.withNode { $0.records(prefix: Webhook.recordPrefix, at: Clock.now()) }.compactMap {
             Webhook($0)
         }
         log.webhooks = webhooks
         let writer = host.log
         let environment = WebhookSender.Environment(
-            node: host.borrow { $0.replica.node }, senders: { [self] in senderNames.withLock { $0 } },
+            node: host.withNode { $0.replica.node }, senders: { [self] in senderNames.withLock { $0 } },
             failed: { writer.log("webhook-failed", .warning, [.init("webhook", $0), .init("reason", $1)]) },
             dropped: { writer.log("webhook-dropped", .error, [.init("webhook", $0), .init("events", String($1))]) })
         senders.withLock { [log] senders in
@@ -115,12 +115,12 @@ package final class EventHost: @unchecked Sendable {
         if canSend != isAnnounced { host.feed(.describe(EventHost.gossipKey, canSend ? [1] : [])) }
         isAnnounced = canSend
         guard !log.webhooks.isEmpty else { return }
-        let others = host.borrow { node in
+        let others = host.withNode { node in
             node.live(at: Clock.now()).filter {
                 live.contains($0.node) && node.says(EventHost.gossipKey, of: $0) == [1]
             }
         }
-        let names = canSend ? Set(others.map(\.node) + [host.borrow { $0.replica.node }]).sorted() : []
+        let names = canSend ? Set(others.map(\.node) + [host.withNode { $0.replica.node }]).sorted() : []
         senderNames.withLock { $0 = names }
     }
 

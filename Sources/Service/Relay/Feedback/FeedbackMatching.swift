@@ -28,9 +28,11 @@ extension FeedbackRecorder {
         var taken = await write(own, batch)
         // Nodes of 0.3.0 refuse a whole request that contains an unsubscribe.
         let groups = [others.filter { $0.kind != .unsubscribed }, others.filter { $0.kind == .unsubscribed }]
-        for part in groups.flatMap(batch.parts) { taken.add(await takeWithPeers(part, batch)) }
+        for part in groups.flatMap(batch.parts) { taken.add(await recordWithPeers(part, batch)) }
         count("unmatched", at: upstream, taken.unmatched)
-        if taken.unmatched == events.count { proofs.unmatched(events.map(\.recipient), at: upstream, Clock.instant()) }
+        if taken.unmatched == events.count {
+            proofs.recordUnmatched(events.map(\.recipient), at: upstream, Clock.instant())
+        }
         return taken
     }
 
@@ -91,7 +93,7 @@ extension FeedbackRecorder {
     }
 
     /// Passes each new event to the node that sent its message. If no node claims an event, repeats with a search of the history.
-    private func takeWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async
+    private func recordWithPeers(_ events: [ReportedEvent], _ batch: Batch, searches: Bool = false) async
         -> RecordingResult
     {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
@@ -129,7 +131,7 @@ extension FeedbackRecorder {
         for (home, events) in groups.sorted(by: { $0.key < $1.key }) {
             taken.add(home == me ? await recordHere(events, batch) : await forward(events, to: home, batch))
         }
-        if !unowned.isEmpty { taken.add(await takeWithPeers(unowned, batch, searches: true)) }
+        if !unowned.isEmpty { taken.add(await recordWithPeers(unowned, batch, searches: true)) }
         return taken
     }
 
@@ -185,7 +187,7 @@ extension FeedbackRecorder {
                 wire.sent.map { MatchedReport(event: event, record: batch.record(event, of: $0.message), sent: $0) }
             }
             guard reports.count == events.count else { return nil }
-            return PeerFeedback.encode(PeerFeedback.Answer(verdicts: await settleHere(reports)))
+            return PeerFeedback.encode(PeerFeedback.Answer(verdicts: await applyToLocalKeptMail(reports)))
         }
     }
 }

@@ -35,7 +35,7 @@ package final class FeedbackProofs: Sendable {
 
     private let proofs = Mutex<[String: Proof]>([:])
 
-    func sent(to recipient: [UInt8], by upstream: String, at now: Instant) {
+    func recordDelivery(to recipient: [UInt8], by upstream: String, at now: Instant) {
         let (place, hash) = Proof.key(recipient)
         update(upstream) { proof in
             proof.recipients[place] = hash
@@ -45,7 +45,7 @@ package final class FeedbackProofs: Sendable {
     }
 
     /// This node has recorded a report, whichever node received it.
-    func reported(by upstream: String, isDelivery: Bool) {
+    func recordReport(by upstream: String, isDelivery: Bool) {
         update(upstream) { proof in
             (proof.hasMatched, proof.useless) = (true, nil)
             proof.unreported = isDelivery ? 0 : max(0, proof.unreported - 1)
@@ -53,19 +53,21 @@ package final class FeedbackProofs: Sendable {
     }
 
     /// Anyone can send a request, so it counts only if it names a recipient of recent mail.
-    package func refused(_ body: [UInt8], for upstream: String, reason: String, at now: Instant) {
+    package func recordRejectedRequest(_ body: [UInt8], for upstream: String, reason: String, at now: Instant) {
         let delimiters = Array(#""\<> "#.utf8)
         let words = body.prefix(Self.searchedBytes).split(whereSeparator: delimiters.contains)
-        addUseless(words.filter { $0.contains(UInt8(ascii: "@")) }, upstream, "are refused: \(reason)", now)
+        countUnusableEvent(words.filter { $0.contains(UInt8(ascii: "@")) }, upstream, "are refused: \(reason)", now)
     }
 
     /// Other applications may use the same account and write to the same people, so this counts only until an event has matched.
-    func unmatched(_ recipients: [String], at upstream: String, _ now: Instant) {
+    func recordUnmatched(_ recipients: [String], at upstream: String, _ now: Instant) {
         guard proofs.withLock({ $0[upstream]?.hasMatched }) == false else { return }
-        addUseless(recipients.map(\.utf8), upstream, "match no message", now)
+        countUnusableEvent(recipients.map(\.utf8), upstream, "match no message", now)
     }
 
-    private func addUseless(_ addresses: [some Sequence<UInt8>], _ upstream: String, _ reason: String, _ now: Instant) {
+    private func countUnusableEvent(
+        _ addresses: [some Sequence<UInt8>], _ upstream: String, _ reason: String, _ now: Instant
+    ) {
         update(upstream) { proof in
             guard addresses.contains(where: { proof.knows($0) }) else { return }
             proof.useless = ((proof.useless?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)

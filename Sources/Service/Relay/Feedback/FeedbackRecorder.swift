@@ -135,7 +135,7 @@ package final class FeedbackRecorder: Sendable {
     /// Starts loading earlier deliveries in the background.
     func start(_ outlets: Outlets) {
         state.withLock { $0.outlets = outlets }
-        reading.begin { [self] in recall() }
+        reading.begin { [self] in loadRecentDeliveries() }
     }
 
     /// Stops the threads. Call it after the last session has ended.
@@ -164,7 +164,7 @@ package final class FeedbackRecorder: Sendable {
     func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.
-    func sent(_ result: Note.Result) {
+    func indexDelivery(_ result: Note.Result) {
         defer {
             state.withLock { state in
                 if !state.inFlight.isEmpty {
@@ -181,7 +181,7 @@ package final class FeedbackRecorder: Sendable {
         let names = names(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }
-        proofs.sent(to: result.to, by: result.upstream, at: Clock.instant())
+        proofs.recordDelivery(to: result.to, by: result.upstream, at: Clock.instant())
         state.withLock { state in
             if state.early == nil {
                 state.index.add(sent, to: result.to, names: names)
@@ -214,7 +214,7 @@ package final class FeedbackRecorder: Sendable {
     }
 
     /// Loads the erasures and the deliveries of the last seven days. It blocks, and runs once.
-    private func recall() {
+    private func loadRecentDeliveries() {
         let since = Clock.wall() + (Duration.zero - SentIndex.lifetime)
         let (upstreams, isStopped) = (
             settings.withLock { $0.upstreams }, { [self] in state.withLock { $0.isStopped } }

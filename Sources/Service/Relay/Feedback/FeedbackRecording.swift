@@ -79,7 +79,7 @@ extension FeedbackRecorder {
             state.withLock { state in for report in reports { state.heard.remove(report.record) } }
             taken.tryAgain = reason
         }
-        for (var report, verdict) in zip(reserved, await settle(reserved, batch)) where !report.isRepeat {
+        for (var report, verdict) in zip(reserved, await applyToKeptMail(reserved, batch)) where !report.isRepeat {
             switch verdict {
             case .resent: report.record.isSuperseded = true
             case .stands: break
@@ -106,9 +106,11 @@ extension FeedbackRecorder {
         taken.new = reports.count
         for report in reports {
             count(report.record.kind.rawValue, at: batch.upstream)
-            proofs.reported(by: batch.upstream, isDelivery: report.record.kind == .delivered)
+            proofs.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)
             outlets.log(report.record)
-            if report.record.kind == .complained { mail.complained(report.record.message, by: report.subject.address) }
+            if report.record.kind == .complained {
+                mail.recordComplaint(report.record.message, by: report.subject.address)
+            }
             if report.isCertain { outlets.learn(report.lesson) }
         }
         return taken
@@ -232,8 +234,8 @@ extension FeedbackRecorder {
     // MARK: Kept mail
 
     /// Asks the owner of each message's journal to act on the report, if the message is still kept for resending.
-    private func settle(_ reports: [MatchedReport], _ batch: Batch) async -> [KeptVerdict] {
-        var verdicts = await settleHere(reports)
+    private func applyToKeptMail(_ reports: [MatchedReport], _ batch: Batch) async -> [KeptVerdict] {
+        var verdicts = await applyToLocalKeptMail(reports)
         let elsewhere = reports.indices.filter { index in
             if case .askOwner = verdicts[index] { return true }
             // A node that did not send the message may have no replica of its journal.
@@ -258,7 +260,7 @@ extension FeedbackRecorder {
         return verdicts
     }
 
-    func settleHere(_ reports: [MatchedReport]) async -> [KeptVerdict] {
+    func applyToLocalKeptMail(_ reports: [MatchedReport]) async -> [KeptVerdict] {
         let claims = reports.map { report in
             report.keptRecipientIndex.map {
                 DeliveryClaim(

@@ -58,7 +58,7 @@ extension FeedbackRecorder {
         let loop = host.loop
         start(
             Outlets(
-                learn: { host.learn($0) },
+                learn: { host.applyFeedback($0) },
                 tellSender: { [self] notice in
                     let settings = settings.withLock { $0 }
                     return await withUnsafeContinuation { continuation in
@@ -79,10 +79,10 @@ extension FeedbackRecorder {
                 },
                 settle: { claims in
                     await withUnsafeContinuation { continuation in
-                        loop.spawn { _ in continuation.resume(returning: await host.settle(claims)) }
+                        loop.spawn { _ in continuation.resume(returning: await host.applyToKeptMail(claims)) }
                     }
                 },
-                areReportsShared: { await loop.perform { host.borrow { $0.mayWrite(3) } } }))
+                areReportsShared: { await loop.perform { host.withNode { $0.mayWrite(3) } } }))
     }
 }
 

@@ -96,7 +96,7 @@ struct SentHistory: Sendable {
         do {
             return try TraceFiles.files(in: directory).flatMap { journal, paths in paths.map { (journal, $0) } }
         } catch {
-            log.historyFailed(error)
+            log.logHistoryFailure(error)
             return []
         }
     }
@@ -112,7 +112,7 @@ struct SentHistory: Sendable {
                 if quarantine.read(frame.record.message, stage: "history", { visit(frame) }) == false { throw Enough() }
             }
         } catch {
-            if !(error is Enough) { log.historyFailed(error) }
+            if !(error is Enough) { log.logHistoryFailure(error) }
         }
     }
 }

@@ -13,7 +13,7 @@ enum TagKeys {
     /// The tag of a valid report address.
     static func tag(in address: Address, on host: NodeHost) -> EnvelopeTags.Tag? {
         let now = Clock.now()
-        let keys = host.borrow { $0.records(prefix: prefix, at: now) }.map(\.value)
+        let keys = host.withNode { $0.records(prefix: prefix, at: now) }.map(\.value)
         guard case .valid(let tag)? = host.feedback?.tags?.read(address, formerKeys: keys, at: now.wall) else {
             return nil
         }
@@ -21,11 +21,11 @@ enum TagKeys {
     }
 
     /// Runs on the loop until the node stops.
-    static func keep(for recorder: FeedbackRecorder, on host: NodeHost) async {
+    static func maintain(for recorder: FeedbackRecorder, on host: NodeHost) async {
         repeat {
             guard let key = recorder.tags?.signingKey else { continue }
             let now = Clock.now()
-            let records = host.borrow { $0.records(prefix: prefix, at: now) }
+            let records = host.withNode { $0.records(prefix: prefix, at: now) }
             let needed = now.wall + EnvelopeTags.lifetime
             guard !records.contains(where: { $0.value == key && $0.expiry ?? needed >= needed }) else { continue }
             let name = prefix + hexadecimal(Array(SHA256.hash(key).prefix(8)))

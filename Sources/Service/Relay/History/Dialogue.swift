@@ -86,7 +86,7 @@ struct DialogueRecorder {
     }
 
     /// Marks the final dot, where the transcript of a pipelined next transaction begins.
-    mutating func dotWritten() {
+    mutating func markFinalDot() {
         skipOldest()
         isDotWritten = true
     }

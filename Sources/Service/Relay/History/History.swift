@@ -46,17 +46,17 @@ package final class TraceFiles: Sendable {
     }
 
     /// Writes the trace file of a journal that is about to be deleted.
-    func keep(_ journal: JournalID, _ file: OpenJournal) {
+    func save(_ journal: JournalID, _ file: OpenJournal) {
         let draft = drafts.take(journal)
         log.catchingHistoryFailure {
             let hasParts = try file.layout.tail > 0 || files().contains { $0.hasPrefix("\(journal).0") }
-            if try hasParts || !keepExtract(journal, file, continuing: draft) { try keepLastPart(journal, file) }
+            if try hasParts || !saveExtract(journal, file, continuing: draft) { try saveLastPart(journal, file) }
         }
-        bound()
+        enforceLimits()
     }
 
     /// Writes the whole trace as one file. Returns false if the journal has a checkpoint: only a `TracePart` keeps frame offsets.
-    private func keepExtract(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws -> Bool {
+    private func saveExtract(_ journal: JournalID, _ file: OpenJournal, continuing draft: TraceDraft?) throws -> Bool {
         var (extract, filter, hasCheckpoint) = (Extract(journal: journal), filter(for: file), false)
         var start: (offset: UInt64, epoch: UInt64) = (0, 0)
         // Drafts are not redacted, so use one only if no erasure can apply to it.
@@ -76,7 +76,7 @@ package final class TraceFiles: Sendable {
     }
 
     /// Writes the last `TracePart` of a compacted journal, whose trace is spread over several files.
-    private func keepLastPart(_ journal: JournalID, _ file: OpenJournal) throws {
+    private func saveLastPart(_ journal: JournalID, _ file: OpenJournal) throws {
         var (part, filter) = (TracePart.Writer(journal, after: 0), filter(for: file))
         var (end, unconfirmed) = (UInt64(0), UnconfirmedAccepts())
         try scanTraceFrames(of: journal, in: file.file) { frame in
@@ -124,7 +124,7 @@ package final class TraceFiles: Sendable {
     // MARK: Limits
 
     /// Deletes the oldest trace files beyond the age and size limits.
-    func bound() { log.catchingHistoryFailure(dropOldest) }
+    func enforceLimits() { log.catchingHistoryFailure(dropOldest) }
 
     private func dropOldest() throws {
         var left = limits.size.bytes
@@ -206,10 +206,10 @@ package final class TraceFiles: Sendable {
 }
 
 extension LogWriter {
-    func historyFailed(_ error: any Error) { log("history-failed", .warning, [.init("reason", "\(error)")]) }
+    func logHistoryFailure(_ error: any Error) { log("history-failed", .warning, [.init("reason", "\(error)")]) }
 
     /// Logs errors instead of throwing, because a history failure must not stop the queue.
     func catchingHistoryFailure(_ work: () throws -> Void) {
-        do { try work() } catch { historyFailed(error) }
+        do { try work() } catch { logHistoryFailure(error) }
     }
 }

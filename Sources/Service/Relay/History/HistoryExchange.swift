@@ -36,7 +36,7 @@ extension HistoryFollower {
 
     package func store(_ rows: SegmentRows, day: Int) async -> Result<Void, DatabaseError> {
         await change { [self] writer throws(DatabaseError) in
-            try writing(writer).store(rows, day: day, withSubjects: currentLimits.hasSubjects)
+            try requireWriter(writer).store(rows, day: day, withSubjects: currentLimits.hasSubjects)
         }
     }
 
@@ -47,9 +47,9 @@ extension HistoryFollower {
         await change { [self] writer throws(DatabaseError) in
             // If a damaged file was set aside meanwhile, the rows may be gone. Skip the totals, so that they are copied again.
             guard condition.quarantines == quarantines else { return }
-            try writing(writer).close(day: day)
+            try requireWriter(writer).close(day: day)
             try history.store(totals, day: day, isExpired: day < firstDay, hasRows: hasRows)
-            if !hasRows, day >= firstDay { upkeep.dropped("mail-\(MailHistory.date(of: day)).db", .disk) }
+            if !hasRows, day >= firstDay { upkeep.recordDroppedFile("mail-\(MailHistory.date(of: day)).db", .disk) }
         }
     }
 
@@ -65,7 +65,7 @@ extension HistoryFollower {
         await change { [upkeep] _ throws(DatabaseError) in try upkeep.markReplaced(file) }
     }
 
-    func writing(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {
+    func requireWriter(_ writer: HistoryWriter?) throws(DatabaseError) -> HistoryWriter {
         if upkeep.isDiskFull { throw .unavailable("the disk has less free space than node.minimumFree") }
         guard let writer else { throw writerFailure ?? .unavailable("the history is not open yet") }
         return writer

@@ -68,7 +68,7 @@ package final class HistoryFollower: Sendable {
         do {
             classifier = try rules.map { try ReplyClassifier(extending: $0.text, named: $0.file) } ?? .standard
         } catch {
-            log.historyFailed(error)
+            log.logHistoryFailure(error)
             classifier = .standard
         }
     }
@@ -78,7 +78,7 @@ package final class HistoryFollower: Sendable {
         let loop = host.loop
         let journals: @Sendable () -> HistoryReader.Journals = {
             let answer = Mailbox<HistoryReader.Journals>()
-            loop.post { _ in answer.put(host.borrow { $0.committedJournals.map { (id: $0, committed: $1) } }) }
+            loop.post { _ in answer.put(host.withNode { $0.committedJournals.map { (id: $0, committed: $1) } }) }
             var batch: [HistoryReader.Journals] = []
             // Wait with a timeout, because the loop may have stopped.
             _ = answer.receive(into: &batch, within: 2)
@@ -184,14 +184,14 @@ package final class HistoryFollower: Sendable {
         }
     }
 
-    func complained(_ message: MessageID, by address: String) {
+    func recordComplaint(_ message: MessageID, by address: String) {
         inbox.put(
             .run { [history, log] writer in
                 do throws(DatabaseError) {
-                    try writer?.complained(message, by: address)
+                    try writer?.recordComplaint(message, by: address)
                     try history.publishComplaints(of: MailHistory.day(of: message.ulid.time))
                 } catch {
-                    log.historyFailed(error)
+                    log.logHistoryFailure(error)
                     history.recordDamage(error)
                 }
             })
@@ -205,10 +205,10 @@ package final class HistoryFollower: Sendable {
             Task(executorPreference: TaskPool.shared) { [self] in
                 let end = Clock.instant() + limit
                 // Errors can be ignored here, because `follow` logs them.
-                var hasMore = try? await takeNotes()
+                var hasMore = try? await copyNotes()
                 while hasMore == true, Clock.instant() < end {
                     try? await Task.sleep(for: .milliseconds(10))
-                    hasMore = try? await takeNotes()
+                    hasMore = try? await copyNotes()
                 }
                 inbox.put(.wake(waiter, hasAllNotes: hasMore == false))
             }
@@ -256,13 +256,13 @@ package final class HistoryFollower: Sendable {
             } catch {
                 // A new reader rereads uncommitted frames. Retry at once if a damaged file can be quarantined, else in a minute.
                 reader = nil
-                log.historyFailed(error)
+                log.logHistoryFailure(error)
                 history.recordDamage(error)
                 if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
             upkeep.run(limits, reader?.writer, health: upkeepHealth)
             if now >= boundAt {
-                traces.bound()
+                traces.enforceLimits()
                 boundAt = now + .minutes(1)
             }
             for work in batch {

@@ -15,7 +15,8 @@ extension HistoryFollower {
         let notes = isKept ? all : all.filter { $0.note.kind != .tag && $0.note.kind != .tracked }
         guard !notes.isEmpty else { return }
         try await change { [self] writer throws(DatabaseError) in
-            try writing(isKept || writer != nil ? writer : HistoryWriter(history, classifier: .standard)).store(notes)
+            try requireWriter(isKept || writer != nil ? writer : HistoryWriter(history, classifier: .standard)).store(
+                notes)
         }.get()
     }
 
@@ -32,10 +33,10 @@ extension HistoryFollower {
                     try await events.index.rebuild()
                     quarantines = count
                 }
-                hasMore = try await takeNotes()
+                hasMore = try await copyNotes()
                 lastFailure = ""
             } catch {
-                if error.description != lastFailure { log.historyFailed(error) }
+                if error.description != lastFailure { log.logHistoryFailure(error) }
                 lastFailure = error.description
             }
             await sleeper.sleep(seconds: hasMore ? 0.01 : 1)
@@ -43,7 +44,7 @@ extension HistoryFollower {
     }
 
     /// Copies a batch of notes from the event log. Returns true if more may be pending, or another task is copying them.
-    func takeNotes() async throws(DatabaseError) -> Bool {
+    func copyNotes() async throws(DatabaseError) -> Bool {
         guard let events = eventLog.withLock({ $0 }) else { return false }
         guard isTakingNotes.exchange(true, ordering: .acquiring) == false else { return true }
         defer { isTakingNotes.store(false, ordering: .releasing) }

@@ -121,7 +121,7 @@ final class HistoryReader {
         } catch let error as DatabaseError {
             throw error
         } catch {
-            log.historyFailed(error)
+            log.logHistoryFailure(error)
         }
         position.offset = part.end
         move(part.journal, to: position)
@@ -160,7 +160,7 @@ final class HistoryReader {
         } catch {
             // One unreadable file must not stop the history of the others. A journal is tried again each second.
             guard unreadable.insert(journal).inserted else { return }
-            log.historyFailed(error)
+            log.logHistoryFailure(error)
         }
     }
 

@@ -75,21 +75,22 @@ final class HistoryUpkeep: Sendable {
         }
         func attempt(_ work: () throws(DatabaseError) -> Void) {
             guard case .failure(let error) = health.observe(work) else { return }
-            log.historyFailed(error)
+            log.logHistoryFailure(error)
             history.recordDamage(error)
             schedule.withLock { $0.tidyAt = now + HistoryUpkeep.interval }
         }
-        if isBoundDue { attempt { () throws(DatabaseError) in try bound(limits, writer) } }
+        if isBoundDue { attempt { () throws(DatabaseError) in try enforceLimits(limits, writer) } }
         if isTidyDue { attempt { () throws(DatabaseError) in try tidy(writer) } }
     }
 
-    private func bound(_ limits: MailHistory.Limits, _ writer: HistoryWriter?) throws(DatabaseError) {
+    private func enforceLimits(_ limits: MailHistory.Limits, _ writer: HistoryWriter?) throws(DatabaseError) {
         defer { publishQuarantine() }
-        try history.bound(
-            limits, now: Clock.wall(), pressure: { pressure }, close: { writer?.close(day: $0) }, dropped: dropped)
+        try history.enforceLimits(
+            limits, now: Clock.wall(), pressure: { pressure }, close: { writer?.close(day: $0) },
+            dropped: recordDroppedFile)
     }
 
-    func dropped(_ name: String, _ reason: MailHistory.DropReason) {
+    func recordDroppedFile(_ name: String, _ reason: MailHistory.DropReason) {
         log.log(
             "history-trimmed", reason == .retention ? .info : .warning,
             [.init("file", name), .init("reason", reason.rawValue)])
@@ -125,7 +126,7 @@ final class HistoryUpkeep: Sendable {
     }
 
     private func emptyQuarantine() throws(DatabaseError) {
-        for name in try history.emptyQuarantine() { dropped(name, .erasure) }
+        for name in try history.emptyQuarantine() { recordDroppedFile(name, .erasure) }
     }
 
     // MARK: Erasure

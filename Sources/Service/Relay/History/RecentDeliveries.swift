@@ -20,7 +20,8 @@ extension MailHistory {
             guard let oldest = rows.last else { return }
             let deliveries = rows.map { (address: Array("\($0.local)@\($0.domain)".utf8), at: $0.id.ulid.time) }
             host.loop.post { _ in
-                host.borrow { node in for (address, time) in deliveries { node.recallDelivery(to: address, at: time) } }
+                host.withNode { node in for (address, time) in deliveries { node.recallDelivery(to: address, at: time) }
+                }
             }
             query.until = oldest.id.ulid.time + .milliseconds(-1)
         }

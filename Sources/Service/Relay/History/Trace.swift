@@ -63,27 +63,27 @@ struct TraceBuilder {
     mutating func add(_ frame: ScannedFrame) {
         switch frame.record {
         case .open(let record): writer = record.origin.node
-        case .accept(let record) where record.id == id: accepted(record, frame)
-        case .attempt(let record) where record.message == id: attempted(record)
+        case .accept(let record) where record.id == id: addAccept(record, frame)
+        case .attempt(let record) where record.message == id: addAttempt(record)
         case .outcome(let record):
-            if record.message == id { ended(record) }
-            if let notice = record.notice, notice.id == id { accepted(notice, frame) }
+            if record.message == id { addOutcome(record) }
+            if let notice = record.notice, notice.id == id { addAccept(notice, frame) }
         case .takeover(let record):
             writer = record.owner.node
-            takenOver(record, frame.header.epoch)
+            addTakeover(record, frame.header.epoch)
         case .hold(let command) where command.message == id:
-            commanded(command.removal == nil ? "held" : "cancelled (restorable for a limited time)", command)
-        case .release(let command) where command.message == id: commanded("released", command)
+            addCommand(command.removal == nil ? "held" : "cancelled (restorable for a limited time)", command)
+        case .release(let command) where command.message == id: addCommand("released", command)
         case .cancel(let command) where command.message == id:
-            commanded("cancelled", command)
+            addCommand("cancelled", command)
             finish(command.recipients)
         case .redirect(let command, let upstream) where command.message == id:
-            commanded("redirected to \(upstream)", command)
+            addCommand("redirected to \(upstream)", command)
         case .uncertain(let command) where command.message == id && !isUncertain:
             isUncertain = true
             addEvent(command.time, "may arrive twice: \(command.reason)", .uncertain)
         case .resend(let command, let upstream) where command.message == id:
-            commanded("no delivery confirmed through \(upstream), queued again", command)
+            addCommand("no delivery confirmed through \(upstream), queued again", command)
             finished.subtract(command.recipients)
             delivered.subtract(command.recipients)
             // An operator's resend may cause a duplicate. Baton itself resends only after a final failure.
@@ -92,7 +92,7 @@ struct TraceBuilder {
         }
     }
 
-    private mutating func accepted(_ record: AcceptRecord, _ frame: ScannedFrame) {
+    private mutating func addAccept(_ record: AcceptRecord, _ frame: ScannedFrame) {
         let isAgain = accept != nil
         accept = record
         home = journal
@@ -112,7 +112,7 @@ struct TraceBuilder {
         addEvent(record.time, "on disk: journal \(place) at \(frame.offset), epoch \(frame.header.epoch)", .durable)
     }
 
-    private mutating func attempted(_ record: AttemptRecord) {
+    private mutating func addAttempt(_ record: AttemptRecord) {
         open[record.number] = record
         let first = events.count
         for recipient in record.recipients {
@@ -121,7 +121,7 @@ struct TraceBuilder {
         begun[record.number] = first..<events.count
     }
 
-    private mutating func ended(_ record: OutcomeRecord) {
+    private mutating func addOutcome(_ record: OutcomeRecord) {
         let attempt = open.removeValue(forKey: record.attempt)
         // The remote host is recorded only with the outcome, so add it to the attempt's events now.
         if let lines = begun.removeValue(forKey: record.attempt), !record.remote.isEmpty {
@@ -160,7 +160,7 @@ struct TraceBuilder {
     }
 
     /// Marks the attempts that had no outcome at the takeover as uncertain, since they may be delivered twice.
-    private mutating func takenOver(_ record: TakeoverRecord, _ epoch: UInt64) {
+    private mutating func addTakeover(_ record: TakeoverRecord, _ epoch: UInt64) {
         // Ignore takeovers of other journals, and those after the message was finished.
         guard journal == home, let accept,
             !accept.recipients.indices.allSatisfy({ finished.contains(UInt32($0)) })
@@ -180,7 +180,7 @@ struct TraceBuilder {
         open = [:]
     }
 
-    private mutating func commanded(_ what: String, _ command: CommandRecord) {
+    private mutating func addCommand(_ what: String, _ command: CommandRecord) {
         let whom = command.recipients.isEmpty ? "" : command.recipients.map { name($0) }.joined(separator: ", ") + ": "
         let why = command.reason.isEmpty ? "" : ": \(command.reason)"
         addEvent(command.time, "\(whom)\(what) by \(command.by)\(why)")

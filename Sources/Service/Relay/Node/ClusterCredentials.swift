@@ -53,7 +53,7 @@ package final class ClusterCredentials {
     }
 
     private func refresh() async {
-        let hasCaughtUp = isCatchingUp && (host.borrow { $0.hasCaughtUpWithRecords } || isReadyWithoutPeers)
+        let hasCaughtUp = isCatchingUp && (host.withNode { $0.hasCaughtUpWithRecords } || isReadyWithoutPeers)
         let changed = changedRecords()
         if !changed.isEmpty {
             decoded = await worker.run { [decoded] in
@@ -77,9 +77,9 @@ package final class ClusterCredentials {
     private func changedRecords() -> [String: DecodedCredentials.Snapshot] {
         var changed: [String: DecodedCredentials.Snapshot] = [:]
         for kind in DecodedCredentials.kinds {
-            let changes = host.borrow { $0.recordChanges(ofKind: kind) }
+            let changes = host.withNode { $0.recordChanges(ofKind: kind) }
             guard changes != decoded.changes[kind] else { continue }
-            changed[kind] = (changes, host.borrow { $0.records(prefix: kind + "/", at: Clock.now()) })
+            changed[kind] = (changes, host.withNode { $0.records(prefix: kind + "/", at: Clock.now()) })
         }
         return changed
     }
@@ -104,7 +104,7 @@ package final class ClusterCredentials {
         let names = Set(signing.map(\.recordName))
         let keys = DomainKeys(configuration.domainKeys.all.filter { !names.contains($0.recordName) } + signing)
         pipeline.signer.keys = keys
-        host.borrow { $0.sign(with: keys) }
+        host.withNode { $0.sign(with: keys) }
     }
 }
 

@@ -48,7 +48,7 @@ extension NodeHost {
     }
 
     /// Starts a drain or updates its timeout, after `baton drain` has written its cluster record.
-    func drainRequested(_ record: [UInt8]) {
+    func handleDrainRequest(_ record: [UInt8]) {
         guard !draining.isStopping else { return }
         // A record without a valid timeout still asks for a drain.
         let text = (try? JSONDecoder().decode(DrainRecord.self, from: Data(record)))?.timeout
@@ -106,7 +106,7 @@ extension NodeHost {
         }
     }
 
-    func drained() {
+    func finishDrain() {
         log("drained")
         enter(.drained)
     }

@@ -30,7 +30,7 @@ final class HourlyLimits {
         guard !host.isStopped else { return }
         let now = Clock.now()
         if host.server?.hasUserLimits == true || host.keys.hasLimits {
-            for said in host.borrow({ $0.said(HourlyUse.key, at: now) }) { use.absorb(said, at: now.wall) }
+            for said in host.withNode({ $0.said(HourlyUse.key, at: now) }) { use.absorb(said, at: now.wall) }
             host.feed(.describe(HourlyUse.key, use.told(at: now.wall)))
         }
         host.loop.timer(at: now.instant + HourlyLimits.telling) { [weak self] in self?.exchange() }
@@ -43,7 +43,7 @@ final class HourlyLimits {
     }
 
     private func reserve(_ question: UseQuestion) async -> HourlyUse.Taken {
-        let living = host.borrow { $0.live(at: Clock.now()) }
+        let living = host.withNode { $0.live(at: Clock.now()) }
         if let counter = HourlyUse.counter(of: question.user, among: living), counter != me,
             let answer = await host.questions.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
             let taken = HourlyUse.Taken(answer: answer)

@@ -117,7 +117,7 @@ package final class NodeHost: @unchecked Sendable {
         guard feedback == nil else { return }
         feedback = recorder
         recorder.start(with: self, pipeline)
-        loop.spawnLocal { await TagKeys.keep(for: recorder, on: self) }
+        loop.spawnLocal { await TagKeys.maintain(for: recorder, on: self) }
     }
 
     func stop() {
@@ -174,20 +174,20 @@ package final class NodeHost: @unchecked Sendable {
     private func carryOut(_ effect: consuming NodeEffect) {
         switch effect {
         case .cluster(let request): carryOut(request)
-        case .versionActive(let versions, let peers): versionActive(versions, with: peers)
+        case .versionActive(let versions, let peers): activateVersion(versions, with: peers)
         case .suppressions(let request): store?.suppressions.carryOut(request)
         case .quarantineChanged(let items): quarantine.replace(with: items)
         case .readContent(let ticket, let content, let limit): readContent(ticket, content, limit)
         case .answer(let ticket, let answer):
             submissions.removeValue(forKey: ticket.number)?.resume(returning: answer)
-        case .streamDurable(let stream, let bytes): streams[stream]?.durable(bytes)
-        case .streamLost(let stream): streams[stream]?.lose()
+        case .streamDurable(let stream, let bytes): streams[stream]?.markDurable(bytes)
+        case .streamLost(let stream): streams[stream]?.markLost()
         case .findHosts(let upstream, let domain): deliveries?.findHosts(of: domain, by: upstream)
         case .connect(let connection, let upstream, let target, let source):
             deliveries?.connect(connection, upstream, to: target, from: source)
         case .transact(let connection, let transaction): deliveries?.transact(connection, transaction)
         case .attemptCommitted(let connection, let transaction):
-            deliveries?.attemptCommitted(connection, transaction)
+            deliveries?.markAttemptCommitted(connection, transaction)
         case .interrupt(let connection, let transaction): deliveries?.interrupt(connection, transaction)
         case .close(let connection): deliveries?.close(connection)
         case .commandAnswer(let ticket, let answer):
@@ -196,15 +196,15 @@ package final class NodeHost: @unchecked Sendable {
             let outcome = refused.map { RecordOutcome.refused($0) } ?? .done
             recordings.removeValue(forKey: ticket.number)?.resume(returning: outcome)
         case .forgotten(let peer): forget(peer)
-        case .asked(let peer, let ask): questions.asked(by: peer, ask)
-        case .answered(let peer, let answer): questions.answered(by: peer, answer)
+        case .asked(let peer, let ask): questions.handleRequest(by: peer, ask)
+        case .answered(let peer, let answer): questions.handleResponse(by: peer, answer)
         case .note(let note):
-            if case .result(let result) = note { feedback?.sent(result) }
+            if case .result(let result) = note { feedback?.indexDelivery(result) }
             publish(note)
-        case .drainRequested(let record): drainRequested(record)
+        case .drainRequested(let record): handleDrainRequest(record)
         case .drainSessions: drainSessions()
         case .admitSessions: admitSessions()
-        case .drained: drained()
+        case .drained: finishDrain()
         }
     }
 
@@ -214,7 +214,7 @@ package final class NodeHost: @unchecked Sendable {
 
     /// Reads the first `limit` bytes of a message; nil if the read fails.
     func read(_ content: ContentReference, limit: Int) async -> [UInt8]? {
-        await written(content)
+        await waitUntilWritten(content)
         let files = disk.files
         return await reader.run { files.read(content, limit: limit) }
     }
@@ -223,7 +223,7 @@ package final class NodeHost: @unchecked Sendable {
     func storedFields(at offset: UInt64, of content: ContentReference) async -> [String]? {
         var header = content
         (header.frame, header.runs) = (nil, [ContentPiece(offset: offset, count: UInt32(FrameHeader.size))])
-        await written(header)
+        await waitUntilWritten(header)
         let (files, journal) = (disk.files, content.journal)
         return await reader.run {
             try? StoredField.read(at: offset, of: journal) { try files.read(journal, at: $0, count: $1).get() }
@@ -232,8 +232,8 @@ package final class NodeHost: @unchecked Sendable {
 
     /// Waits until the content is in the local journal file. Delivery starts once a majority has the message, so the local write
     /// may still be pending, and the file would read as zeros.
-    func written(_ content: ContentReference) async {
-        if content.isInMemory || borrow({ $0.hasStored(content) }) { return }
+    func waitUntilWritten(_ content: ContentReference) async {
+        if content.isInMemory || withNode({ $0.hasStored(content) }) { return }
         await withUnsafeContinuation { continuation in
             diskJobs.append(.whenWritten(content.journal) { continuation.resume() })
         }
@@ -241,7 +241,7 @@ package final class NodeHost: @unchecked Sendable {
 
     /// Gives in-place access to the node. Querying the property directly would copy the whole value each time.
     @inline(__always)
-    func borrow<Result>(_ ask: (inout Node) -> Result) -> Result { ask(&node) }
+    func withNode<Result>(_ ask: (inout Node) -> Result) -> Result { ask(&node) }
 
     // MARK: Turns
 
@@ -261,7 +261,7 @@ package final class NodeHost: @unchecked Sendable {
         if let server, server.isToOpen, credentials?.isCatchingUp != true, admission() == nil { open(server) }
         disk.enqueue(&diskJobs)
         if !logEntries.isEmpty { log.log(all: &logEntries) }
-        if !isStopped, let deadline = borrow({ $0.nextDeadline() }) { ticks?.fire(by: deadline) }
+        if !isStopped, let deadline = withNode({ $0.nextDeadline() }) { ticks?.fire(by: deadline) }
     }
 
     private func open(_ server: SMTPServer) {
@@ -300,7 +300,7 @@ package final class NodeHost: @unchecked Sendable {
 extension NodeHost {
     package func submit(_ submission: Submission, from client: Connection?) async -> SubmissionAnswer {
         var submission = submission
-        let keys = borrow { $0.keysToCheck(atAcceptanceOf: submission) }
+        let keys = withNode { $0.keysToCheck(atAcceptanceOf: submission) }
         if !keys.isEmpty { submission = submission.replacing(suppressions: await lookUpSuppressions(keys)) }
         guard !isStopped else { return .refused(.shuttingDown) }
         let ticket = takeTicket()
@@ -333,13 +333,13 @@ extension NodeHost {
     }
 
     func permitsFinalDot(_ transaction: UInt64, at instant: Instant = Clock.instant()) -> Bool {
-        borrow { $0.permitsFinalDot(transaction: transaction, at: Now(instant: instant, wall: Clock.wall())) }
+        withNode { $0.permitsFinalDot(transaction: transaction, at: Now(instant: instant, wall: Clock.wall())) }
     }
 
-    func command(_ command: Command) async -> CommandAnswer { await answers(to: [{ .command($0, command) }])[0] }
+    func command(_ command: Command) async -> CommandAnswer { await runCommands(to: [{ .command($0, command) }])[0] }
 
     /// Feeds all commands to the node in one loop turn, so that their frames share one disk sync.
-    func answers(to events: [(Ticket) -> NodeEvent]) async -> [CommandAnswer] {
+    func runCommands(to events: [(Ticket) -> NodeEvent]) async -> [CommandAnswer] {
         var answers = events.map { _ in CommandAnswer.tryAgain }
         guard !isStopped, !events.isEmpty else { return answers }
         var left = events.count
@@ -359,27 +359,27 @@ extension NodeHost {
     /// Above 10,000 messages, the queue counts are cached (1 s per 100,000 messages), so that status requests do not slow mail.
     func status() async -> NodeStatus {
         if let counted, counted.until > Clock.instant() {
-            return borrow { $0.status(at: Clock.now(), counted: counted.queue) }
+            return withNode { $0.status(at: Clock.now(), counted: counted.queue) }
         }
         var count = QueueCount()
-        while !borrow({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
+        while !withNode({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
             // On cancellation, return the partial count without caching it.
             do { try await loop.sleep(until: Clock.instant()) } catch {
-                return borrow { $0.status(at: Clock.now(), counted: count) }
+                return withNode { $0.status(at: Clock.now(), counted: count) }
             }
         }
         let (queue, now) = (count.status, Clock.now())
         if queue.messages > 10_000 { counted = (count, until: now.instant + .microseconds(10) * queue.messages) }
-        return borrow { $0.status(at: now, counted: count) }
+        return withNode { $0.status(at: now, counted: count) }
     }
 
     /// Scans the queue over several turns, so that mail and heartbeats are not delayed.
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
         var walk = QueueWalk(filter, limit: limit)
-        while !borrow({ $0.look(&walk, most: NodeHost.placesPerTurn, at: Clock.now()) }) {
+        while !withNode({ $0.look(&walk, most: NodeHost.placesPerTurn, at: Clock.now()) }) {
             do { try await loop.sleep(until: Clock.instant()) } catch { break }
         }
-        return borrow { $0.found(walk) }
+        return withNode { $0.found(walk) }
     }
 
     private static let placesPerTurn = 5000

@@ -16,8 +16,8 @@ extension NodeHost {
         switch request {
         case .send(let peer, let message): peers?.send(message, to: peer)
         case .disk(let request): diskJobs.append(.request(request))
-        case .knock(let peer): peers?.knock(peer)
-        case .met(let peer): met(peer)
+        case .knock(let peer): peers?.probeLiveness(peer)
+        case .met(let peer): recordContact(peer)
         case .stop(let reason):
             log.log("broken-promise", .error, [.init("reason", reason)])
             // Flush the log now, because `mustEnd` exits without doing so.
@@ -26,21 +26,22 @@ extension NodeHost {
         }
     }
 
-    func versionActive(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
-        peers?.speak(versions, with: ready)
+    func activateVersion(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
+        peers?.switchVersions(versions, with: ready)
         log("version-active", .info, [.init("version", String(versions.lowerBound))])
         openStoreIfActive(isNew: true)
     }
 
     // MARK: Known peers
 
-    func recall(_ all: [Acquaintance]) {
+    func restorePeers(_ all: [Acquaintance]) {
         acquainted = all
-        for one in all { peers?.acquaint(one.replica, address: one.address, incarnation: one.incarnation) }
+        for one in all { peers?.addKnownPeer(one.replica, address: one.address, incarnation: one.incarnation) }
     }
 
-    private func met(_ peer: ReplicaID) {
-        keep(peer, at: peers?.address(of: peer) ?? borrow { $0.address(of: peer) }, peers?.incarnation(of: peer))
+    private func recordContact(_ peer: ReplicaID) {
+        rememberPeer(
+            peer, at: peers?.address(of: peer) ?? withNode { $0.address(of: peer) }, peers?.incarnation(of: peer))
     }
 
     /// Handles a transport event. A peer's `Hello` may reveal a new address, or that the peer is back on a disk it used before.
@@ -55,10 +56,10 @@ extension NodeHost {
             let address = peers?.address(of: peer) ?? known.address
             let isLast = !acquainted[place...].contains { $0.replica.node == peer.node && $0.replica != peer }
             if address != known.address || incarnation != known.incarnation || !isLast {
-                keep(peer, at: address, incarnation)
+                rememberPeer(peer, at: address, incarnation)
             }
         }
-        if case .disconnected(let peer, _) = event { questions.lookAgain(peer) }
+        if case .disconnected(let peer, _) = event { questions.scheduleResend(peer) }
         feed(.cluster(event))
     }
 
@@ -66,14 +67,14 @@ extension NodeHost {
     func dialGossipedPeers() {
         guard let peers, !isStopped else { return }
         let now = Clock.now()
-        for peer in borrow({ $0.live(at: now) }) {
-            guard !peers.isConnected(to: peer), let address = borrow({ $0.address(of: peer) }) else { continue }
-            peers.acquaint(peer, address: address)
+        for peer in withNode({ $0.live(at: now) }) {
+            guard !peers.isConnected(to: peer), let address = withNode({ $0.address(of: peer) }) else { continue }
+            peers.addKnownPeer(peer, address: address)
         }
         loop.timer(at: now.instant + .seconds(1)) { [weak self] in self?.dialGossipedPeers() }
     }
 
-    private func keep(_ peer: ReplicaID, at address: String?, _ incarnation: UInt64?) {
+    private func rememberPeer(_ peer: ReplicaID, at address: String?, _ incarnation: UInt64?) {
         let known = acquainted.first { $0.replica == peer }
         acquainted.removeAll { $0.replica == peer }
         acquainted.append(

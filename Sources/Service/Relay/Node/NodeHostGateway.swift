@@ -9,33 +9,33 @@ package import Tracking
 /// The node's interface for SMTP sessions and the submission pipeline. The methods for streams and submissions are in
 /// `NodeHost.swift`, and those for incoming reports in `ReportMail.swift`.
 extension NodeHost: NodeGateway {
-    package func admission() -> Reply? { borrow { $0.admission(at: Clock.now()) } }
+    package func admission() -> Reply? { withNode { $0.admission(at: Clock.now()) } }
 
     package func suspensionReply(forSender sender: Address?, user: String) -> Reply? {
-        borrow { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
+        withNode { $0.suspensionReply(forSender: sender, user: user, at: Clock.now()) }
     }
 
     package func blockedRecipientReply(for address: Address, stored: StoredSuppressions) -> Reply? {
-        borrow { $0.blockedRecipientReply(for: address, stored: stored, at: Clock.now()) }
+        withNode { $0.blockedRecipientReply(for: address, stored: stored, at: Clock.now()) }
     }
 
     package func suspensionReply(to address: Address) -> Reply? {
-        borrow { $0.suspensionReply(to: address, at: Clock.now()) }
+        withNode { $0.suspensionReply(to: address, at: Clock.now()) }
     }
 
     package func suppression(of address: Address, stored: StoredSuppressions) -> Suppression? {
-        borrow { $0.suppression(atSubmissionTo: address, stored: stored, at: Clock.now()) }
+        withNode { $0.suppression(atSubmissionTo: address, stored: stored, at: Clock.now()) }
     }
 
-    package func suppressionKeys(of address: Address) -> [String] { borrow { $0.keysToCheck(atRCPT: address) } }
+    package func suppressionKeys(of address: Address) -> [String] { withNode { $0.keysToCheck(atRCPT: address) } }
 
     package func lookUpSuppressions(_ keys: [String]) async -> StoredSuppressions {
         await store?.suppressions.lookUp(keys) ?? StoredSuppressions()
     }
 
-    package func allotMessageID() -> MessageID { borrow { $0.allotMessageID(at: Clock.now()) } }
+    package func allotMessageID() -> MessageID { withNode { $0.allotMessageID(at: Clock.now()) } }
 
-    package func submitterGone(_ id: MessageID) { feed(.submitterGone(id)) }
+    package func reportLostSubmitter(_ id: MessageID) { feed(.submitterGone(id)) }
 
     package func check(_ quota: Quota) -> HourlyUse.Taken { hourly?.check(quota) ?? .granted }
 
@@ -44,13 +44,13 @@ extension NodeHost: NodeGateway {
     }
 
     package func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result {
-        borrow { body(&$0.clients) }
+        withNode { body(&$0.clients) }
     }
 
-    package func ban(of network: String) -> Ban? { borrow { $0.ban(of: network, at: Clock.now()) } }
+    package func ban(of network: String) -> Ban? { withNode { $0.ban(of: network, at: Clock.now()) } }
 
     package func add(_ ban: Ban) {
-        guard borrow({ $0.banCount(at: Clock.now()) }) < Ban.maximumCount else { return }
+        guard withNode({ $0.banCount(at: Clock.now()) }) < Ban.maximumCount else { return }
         log(
             "banned", .warning,
             [.init("client", ban.address), .init("until", ban.until.rfc3339), .init("reason", ban.reason)])
@@ -66,9 +66,9 @@ extension NodeHost: NodeGateway {
     }
 
     package var trackingKeys: TrackingKeys? {
-        guard let store else { return borrow { $0.isNewCluster } ? TrackingKeys() : nil }
+        guard let store else { return withNode { $0.isNewCluster } ? TrackingKeys() : nil }
         return store.trackingKeys.keys ?? TrackingKeys()
     }
 
-    package var sendsReports: Bool { self.borrow { $0.sendsReports } }
+    package var sendsReports: Bool { self.withNode { $0.sendsReports } }
 }

@@ -83,8 +83,8 @@ package final class NodeRunner: Sendable {
             directory: directory, ledger: found.ledger, made: found.made, files: JournalFiles(),
             chunk: options.zeroedAhead.bytes,
             helpers: DiskThread.Helpers(
-                reader: reader, background: background, saveTraces: { history.keep($0, $1) },
-                traceFilter: { history.filter(for: $0) }, trimTraces: { history.bound() },
+                reader: reader, background: background, saveTraces: { history.save($0, $1) },
+                traceFilter: { history.filter(for: $0) }, trimTraces: { history.enforceLimits() },
                 report: { events in loop.post { _ in relay.value?.feed(events) } }, broken: options.diskBroke))
         for (journal, file, length) in found.journals { disk.adopt(journal, file, length: length) }
         let host = NodeHost(
@@ -156,13 +156,13 @@ package final class NodeRunner: Sendable {
                 return started.put(true)
             }
             do throws(DNSSettingsError) {
-                handle.deliveries.take(try handle.deliveries.prepareNames(configuration, handle.directory))
+                handle.deliveries.adopt(try handle.deliveries.prepareNames(configuration, handle.directory))
             } catch {
                 outcome.value = StartError("dns: \(error)")
                 return started.put(true)
             }
             host.peers?.listenerFailed = { [weak host] in host?.mustEnd($0) }
-            host.recall(acquainted)
+            host.restorePeers(acquainted)
             if handle.feedback.isNeeded { host.begin(handle.feedback, handle.pipeline) }
             host.hourly?.start()
             host.start()
@@ -194,14 +194,14 @@ package final class NodeRunner: Sendable {
     /// Drains the node within `limit` (by default `delivery.drainTimeout`), then closes everything. The cluster's listener
     /// is closed last, because peers conclude from a refused connection that the process is dead.
     package func stop(within limit: Duration? = nil) async {
-        guard beginsToEnd() else { return }
+        guard beginShutdown() else { return }
         let (handle, pool) = (handle, pool)
         await loop.spawn { loop in
             let host = handle.host
             if let limit { host.draining.timeout = limit }
             await host.drainToStop()
             handle.server.closeAll()
-            handle.deliveries.breakOffAll()
+            handle.deliveries.abortAll()
             await pool.catchUp(with: loop)
             await host.peers?.drain(within: .seconds(1))
             host.stop()
@@ -213,14 +213,14 @@ package final class NodeRunner: Sendable {
 
     /// Stops without draining, as if killed, except that queued disk jobs complete. Used by tests and after a failed start.
     package func kill() {
-        guard beginsToEnd() else { return }
+        guard beginShutdown() else { return }
         let handle = handle
         let done = Mailbox<Bool>()
         loop.post { _ in
             handle.host.stop()
             handle.server.drain()
             handle.server.closeAll()
-            handle.deliveries.breakOffAll()
+            handle.deliveries.abortAll()
             handle.host.peers?.stop()
             done.put(true)
         }
@@ -229,7 +229,7 @@ package final class NodeRunner: Sendable {
         end()
     }
 
-    private func beginsToEnd() -> Bool { isEnding.exchange(true, ordering: .relaxed) == false }
+    private func beginShutdown() -> Bool { isEnding.exchange(true, ordering: .relaxed) == false }
 
     private func end() {
         if directory.writeFailure == nil { disk.stop() }

@@ -32,7 +32,7 @@ extension NodeRunner {
 extension NodeHost {
     /// Empties the crash file once a majority of the nodes has its records.
     func clearWhenRecorded(_ file: CrashFile) {
-        guard !file.crashes.isEmpty, !borrow({ $0.hasUnrecordedCrashes }) else { return }
+        guard !file.crashes.isEmpty, !withNode({ $0.hasUnrecordedCrashes }) else { return }
         loop.spawnLocal {
             // A majority that confirms this empty write also has this node's earlier writes, including the crash records.
             var outcome = RecordOutcome.unanswered

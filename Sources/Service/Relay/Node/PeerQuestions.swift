@@ -67,12 +67,12 @@ final class PeerQuestions {
             waiting[id] = Waiting(
                 peer: peer, ask: Ask(id: id, timeout: timeout, what: what), deadline: now + timeout,
                 continuation: continuation, sendAgainAt: now)
-            look(at: id, now)
-            arm()
+            checkRequest(at: id, now)
+            armTimer()
         }
     }
 
-    func answered(by peer: ReplicaID, _ answer: Answer) {
+    func handleResponse(by peer: ReplicaID, _ answer: Answer) {
         guard var question = waiting[answer.id], question.peer == peer else { return }
         // Ignore duplicate parts, and parts that follow a lost one.
         guard answer.part == question.nextPart else { return }
@@ -90,10 +90,10 @@ final class PeerQuestions {
     }
 
     /// Schedules a resend of the requests to a peer after a disconnect, which may have lost them.
-    func lookAgain(_ peer: ReplicaID) {
+    func scheduleResend(_ peer: ReplicaID) {
         for (id, question) in waiting where question.peer == peer {
             waiting[id]?.sendAgainAt = Clock.instant()
-            look(at: id, Clock.instant())
+            checkRequest(at: id, Clock.instant())
         }
     }
 
@@ -101,7 +101,7 @@ final class PeerQuestions {
         waiting.removeValue(forKey: id)?.continuation.resume(returning: answer)
     }
 
-    private func look(at id: ULID, _ now: Instant) {
+    private func checkRequest(at id: ULID, _ now: Instant) {
         guard var question = waiting[id], let peers = host.peers else { return }
         guard now < question.deadline else { return finish(id, nil) }
         guard peers.isConnected(to: question.peer) else {
@@ -123,19 +123,19 @@ final class PeerQuestions {
         waiting[id] = question
     }
 
-    private func arm() {
+    private func armTimer() {
         guard timer == nil, !waiting.isEmpty else { return }
         timer = host.loop.timer(at: Clock.instant() + PeerQuestions.look) { [weak self] in
             guard let self else { return }
             timer = nil
-            for id in Array(waiting.keys) { look(at: id, Clock.instant()) }
-            arm()
+            for id in Array(waiting.keys) { checkRequest(at: id, Clock.instant()) }
+            armTimer()
         }
     }
 
     // MARK: Answering
 
-    func asked(by peer: ReplicaID, _ ask: Ask) {
+    func handleRequest(by peer: ReplicaID, _ ask: Ask) {
         guard let answerer else { return }
         let now = Clock.instant()
         switch memory.recall(ask.id, at: now) {

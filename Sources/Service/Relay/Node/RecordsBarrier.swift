@@ -30,7 +30,7 @@ final class RecordsBarrier {
         let majority = (host.peerNames.count + 1) / 2
         let needed = min(majority, peers.count)
         // Wait until normal replication has delivered all records that are listed in the digests of `needed` peers.
-        while digests.count(where: { digest in host.borrow { $0.hasRecords(in: digest) } }) < needed {
+        while digests.count(where: { digest in host.withNode { $0.hasRecords(in: digest) } }) < needed {
             guard Clock.instant() < deadline, await host.pause(.milliseconds(2)) else { return false }
         }
         return needed == majority
@@ -41,7 +41,7 @@ final class RecordsBarrier {
         guard request == [mark] else { return nil }
         var writer = ByteWriter()
         writer.write(mark)
-        host.borrow { $0.recordsDigest(for: peer) }.write(to: &writer)
+        host.withNode { $0.recordsDigest(for: peer) }.write(to: &writer)
         return writer.bytes
     }
 }

@@ -102,7 +102,7 @@ package final class RelayHandle: @unchecked Sendable {
     private func recordDeferral(_ rejection: Rejection) {
         loop.post { [host, pipeline] _ in
             guard !pipeline.isDraining else { return }
-            host.borrow {
+            host.withNode {
                 $0.noteDeferredSubmission(
                     user: rejection.user, sender: rejection.sender.flatMap { try? Address(path: $0.utf8) },
                     client: rejection.client, reply: rejection.reason, at: Clock.now())
@@ -147,7 +147,7 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     package func read<Answer: Sendable>(_ ask: @escaping @Sendable (inout Node, Now) -> Answer) async -> Answer {
-        await onLoop { [host] in host.borrow { ask(&$0, Clock.now()) } }
+        await onLoop { [host] in host.withNode { ask(&$0, Clock.now()) } }
     }
 
     package func explain(_ subject: RouteSubject) async -> RouteExplanation {
@@ -200,14 +200,14 @@ package final class RelayHandle: @unchecked Sendable {
         _ upstream: Upstream, patience: Duration
     ) async -> (result: Result<CheckedSession, UpstreamFailure>, senders: [Address]) {
         await onLoopAsync { [self] host in
-            let senders = host.borrow { $0.sendersToCheck(at: upstream.name, Clock.now()) }
+            let senders = host.withNode { $0.sendersToCheck(at: upstream.name, Clock.now()) }
             // The upstream sees the tagged sender, if it has one.
             let tagged = feedback.tags?.sender(of: MessageID(ULID(high: 0, low: 0)), recipient: nil, at: upstream.name)
             let paths = senders.map { tagged ?? $0.address }
             let result = await deliveries.check(upstream.name, senders: paths, patience: patience)
             // Without further checks, a failure would be shown for ever.
             if presentConfiguration.delivery.checkInterval != nil {
-                host.borrow { $0.record(result, of: upstream, senders: senders, at: Clock.now()) }
+                host.withNode { $0.record(result, of: upstream, senders: senders, at: Clock.now()) }
             }
             return (result, paths)
         }
@@ -271,7 +271,7 @@ package final class RelayHandle: @unchecked Sendable {
                 // From here on nothing fails.
                 feedback.reload(reports)
                 if feedback.isNeeded { host.begin(feedback, pipeline) }
-                host.deliveries?.take(names)
+                host.deliveries?.adopt(names)
                 host.deliveries?.reload(new.upstreams, upstreams, hostname: new.smtp.hostname)
                 host.deliveries?.startTokenRenewal()
                 pipeline.reload(new)
@@ -290,17 +290,17 @@ package final class RelayHandle: @unchecked Sendable {
         mail?.reload(new.history)
         host.eventSettings.withLock { $0 = EventSettings(new) }
         await others()
-        return reloaded(new, file, pending: pending)
+        return recordReload(new, file, pending: pending)
     }
 
     /// Keeps the current upstreams and routes if the new ones need a restart.
     private func withApplicableRoutes(_ file: Configuration) async -> Configuration {
         let node = file.nodeConfiguration(in: directory)
-        let isPossible = await onLoop { [host] in host.borrow { $0.canTake(node) } }
+        let isPossible = await onLoop { [host] in host.withNode { $0.canTake(node) } }
         return isPossible ? file : file.withUpstreamsAndRoutes(of: presentConfiguration)
     }
 
-    private func reloaded(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {
+    private func recordReload(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {
         refusedReload.withLock { $0 = nil }
         inForce.withLock { $0 = new }
         let before = lastRead.withLock { configuration in
@@ -321,7 +321,7 @@ package final class RelayHandle: @unchecked Sendable {
     }
 
     /// Records a failed reload. `status` reports it until a reload succeeds.
-    package func reloadRefused(_ reason: String) {
+    package func recordFailedReload(_ reason: String) {
         refusedReload.withLock { $0 = reason }
         log("reload-refused", .error, [.init("reason", reason)])
     }

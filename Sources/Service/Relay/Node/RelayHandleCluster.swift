@@ -19,7 +19,7 @@ extension RelayHandle {
     }
 
     package func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? {
-        await onLoop { [host] in host.borrow { $0.holders(ofKeyWithHash: hash) } }
+        await onLoop { [host] in host.withNode { $0.holders(ofKeyWithHash: hash) } }
     }
 
     /// Sets the handler for peers' requests. Duplicates of a request reach it only once.
@@ -45,7 +45,7 @@ extension RelayHandle {
 
     /// Whether this node's journals may still hold a message that was finished at the last `compactJournals`.
     package func isCompactionPending() async -> Bool {
-        await onLoop { [host] in host.borrow { $0.isCompactionPending } }
+        await onLoop { [host] in host.withNode { $0.isCompactionPending } }
     }
 
     // MARK: Cluster-wide writes

@@ -29,12 +29,12 @@ final class StreamFlow {
         return !isLost
     }
 
-    func durable(_ bytes: UInt64) {
+    func markDurable(_ bytes: UInt64) {
         pending -= min(pending, bytes)
         wake()
     }
 
-    func lose() {
+    func markLost() {
         isLost = true
         wake()
     }

@@ -40,7 +40,7 @@ final class Peer {
     var sending: PeerConnection? { dialed ?? accepted }
 
     /// Waits until the dialed connection has ended, or at most until `instant`.
-    func untilUndialed(or instant: Instant, on loop: Loop) async {
+    func waitForDialedConnectionToEnd(or instant: Instant, on loop: Loop) async {
         guard dialed != nil else { return }
         let waiter = Waiter()
         let timer = loop.timer(at: instant) { waiter.resume() }

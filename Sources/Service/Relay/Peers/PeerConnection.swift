@@ -134,7 +134,7 @@ final class PeerConnection {
         urgent = Deque()
         bulk = Deque()
         queuedHere = 0
-        peers.ended(self, decided ?? end)
+        peers.handleDisconnect(self, decided ?? end)
     }
 
     private func receive() async -> ProcessWatch.End {

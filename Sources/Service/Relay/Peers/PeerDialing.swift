@@ -45,7 +45,7 @@ extension Peers {
             return .hung("stopped")
         }
         let deadline = Clock.instant() + limits.greeting
-        tune(connection)
+        setSocketOptions(connection)
         do throws(GreetingFailure) {
             let greeted = try await greetAsDialer(connection, peer, address, deadline)
             guard !isStopped else { throw GreetingFailure(dialed: .hung("stopped")) }
@@ -93,7 +93,7 @@ extension Peers {
         }
     }
 
-    func tune(_ connection: Connection) {
+    func setSocketOptions(_ connection: Connection) {
         connection.limitUnsent(to: Limits.unsent)
         connection.giveUp(after: limits.silence)
     }

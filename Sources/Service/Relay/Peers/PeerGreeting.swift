@@ -70,7 +70,7 @@ extension Peers {
                     "peer-refused", about: "\(theirs.from.node) (\(address))", reason, remedy: Peers.remedy(for: error),
                     cause: cause(of: error, theirs))
             }
-            await dismiss(connection, hello(to: theirs.from, refusal: reason, cause(of: error, theirs)))
+            await sendRefusal(connection, hello(to: theirs.from, refusal: reason, cause(of: error, theirs)))
             throw GreetingFailure(dialed: .rejected(reason, nil))
         }
         return Greeted(connection: connection, hello: theirs, secret: secret, reader: reader)
@@ -99,10 +99,10 @@ extension Peers {
     func accept(_ connection: Connection) async {
         guard !isStopped else { return }
         admit(connection)
-        tune(connection)
+        setSocketOptions(connection)
         let deadline = Clock.instant() + limits.greeting
         let greeted = await greetAsAcceptor(connection, deadline)
-        dismiss(connection)
+        removeUngreeted(connection)
         // Another cluster version may have become active since the `Hello` was validated.
         guard let greeted, connection.isOpen, !isStopped,
             !isOtherVersion(greeted.hello, than: acquaintances.protocols)
@@ -265,7 +265,7 @@ extension Peers {
     }
 
     /// Sends a `Hello` with a refusal, and gives the peer a second to read it before closing.
-    private func dismiss(_ connection: Connection, _ hello: Hello) async {
+    private func sendRefusal(_ connection: Connection, _ hello: Hello) async {
         connection.write(Wire.encode(hello))
         await connection.finish(deadline: Clock.instant() + .seconds(1))
     }

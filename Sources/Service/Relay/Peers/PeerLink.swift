@@ -40,7 +40,7 @@ final class PeerLink {
             // Redial a peer that has gone quiet even while connected: after a partition heals, TCP's retransmission backoff can
             // stall the old connection for as long as the partition lasted.
             if let met, let peer = peers.peers[met], peer.dialed != nil, !peers.isQuiet(peer) {
-                await peer.untilUndialed(or: peer.heardAt + peers.limits.quiet, on: peers.loop)
+                await peer.waitForDialedConnectionToEnd(or: peer.heardAt + peers.limits.quiet, on: peers.loop)
                 if peer.dialed == nil { guard await rest(for: pause) else { return } }
                 continue  // the peer may have sent data meanwhile, or been reached by a probe or another link
             }

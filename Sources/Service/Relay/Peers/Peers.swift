@@ -126,7 +126,7 @@ package final class Peers {
     package func send(_ message: Message, to peer: ReplicaID) { peers[peer]?.sending?.send(message) }
 
     /// Adds and dials a peer that is known from gossip or from disk. `incarnation` is its last known one, or 0.
-    package func acquaint(_ peer: ReplicaID, address: String, incarnation: UInt64 = 0) {
+    package func addKnownPeer(_ peer: ReplicaID, address: String, incarnation: UInt64 = 0) {
         acquaintances.recall(peer, incarnation: incarnation)
         guard peer != settings.me, peers.count < Limits.links, let target = HostPort(text: address) else { return }
         if peers[peer] == nil { peers[peer] = Peer(peer, address: address, since: Clock.wall()) }
@@ -146,7 +146,7 @@ package final class Peers {
     }
 
     /// Switches to new cluster versions. Peers in `ready` get a new `Hello` at once; the others must reconnect.
-    package func speak(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
+    package func switchVersions(_ versions: ClosedRange<UInt32>, with ready: Set<ReplicaID>) {
         acquaintances.protocols = versions
         for peer in peers.values {
             for connection in [peer.dialed, peer.accepted].compactMap(\.self) {
@@ -179,7 +179,7 @@ package final class Peers {
     }
 
     /// Probes whether a peer's process is alive by connecting to it, and reports the result. The connection is kept.
-    package func knock(_ id: ReplicaID) {
+    package func probeLiveness(_ id: ReplicaID) {
         guard !isStopped, knocks.insert(id).inserted else { return }
         loop.spawnLocal {
             let result = await self.probe(id)
@@ -349,7 +349,7 @@ package final class Peers {
 
     // MARK: Closed connections
 
-    func ended(_ ended: PeerConnection, _ end: ProcessWatch.End) {
+    func handleDisconnect(_ ended: PeerConnection, _ end: ProcessWatch.End) {
         let peer = ended.peer
         if peer.dialed === ended {
             peer.dialed = nil
@@ -379,7 +379,7 @@ package final class Peers {
         ungreeted.append(connection)
     }
 
-    func dismiss(_ connection: Connection) { ungreeted.removeAll { $0 === connection } }
+    func removeUngreeted(_ connection: Connection) { ungreeted.removeAll { $0 === connection } }
 
     var ungreetedCount: Int { ungreeted.count }
 

@@ -36,7 +36,7 @@ extension DiskThread {
             guard error.isDiskFull else { throw error }
             return putBack(step)
         }
-        stepStored()
+        reportStepStored()
         for journal in retired { remove(journal) }
     }
 
@@ -68,7 +68,7 @@ extension DiskThread {
         }
     }
 
-    private func removed(_ journal: JournalID) throws(FileError) {
+    private func finishRemoval(_ journal: JournalID) throws(FileError) {
         try synchronizeDirectory(directory.journalsPath)
         files.set(journal, nil)
         made.remove(journal)
@@ -131,7 +131,7 @@ extension DiskThread {
         case .whenWritten(_, let go): go()
         case .storeAcquainted(let acquainted):
             try withReserve { () throws(FileError) in try directory.store(acquainted) }
-        case .removed(let journal): try removed(journal)
+        case .removed(let journal): try finishRemoval(journal)
         case .notRemoved(let journal): failedDeletions.insert(journal)
         case .compacted(let journal, let result): try finishCompaction(of: journal, result)
         case .spare(let isReady): spare = isReady ? .ready : .none

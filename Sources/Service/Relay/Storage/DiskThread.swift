@@ -141,7 +141,7 @@ final class DiskThread: @unchecked Sendable {
     // MARK: Reports
 
     /// Reports to the node that all jobs of the current step are durable.
-    func stepStored() {
+    func reportStepStored() {
         if step.count == 1, let journal = step[0].journal, let mark = step[0].mark {
             return events.append(.cluster(.stored(journal, through: mark)))
         }

@@ -54,7 +54,7 @@ extension DiskThread {
         if !compactions.isEmpty { for run in runs { recordGrowth(run.journal, upTo: run.end) } }
         let took = Clock.instant() - began
         syncTimes.withLock { $0.record(took) }
-        stepStored()
+        reportStepStored()
     }
 
     /// Writes and syncs a short run with one system call.

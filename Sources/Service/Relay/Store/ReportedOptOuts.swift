@@ -19,7 +19,7 @@ extension MatchedReport {
 
 extension NodeHost {
     /// Passes a report to the node. Thread-safe.
-    func learn(_ event: FeedbackEvent) {
+    func applyFeedback(_ event: FeedbackEvent) {
         guard event.cause?.isRemembered == true, !event.endsListMail else {
             return loop.post { _ in self.feed(.feedback(event)) }
         }
@@ -43,7 +43,7 @@ extension NodeHost {
         guard !subjects.isEmpty else { return nil }
         guard let unsubscriptions = await loop.perform({ self.unsubscriptions }) else {
             // Lists do not exist before cluster version 2.
-            return await loop.perform { self.borrow { $0.mayWrite(2) } } ? "the store is not open" : nil
+            return await loop.perform { self.withNode { $0.mayWrite(2) } } ? "the store is not open" : nil
         }
         do throws(DatabaseError) {
             let known = try await unsubscriptions.find(Array(subjects.keys))
@@ -55,7 +55,7 @@ extension NodeHost {
     }
 
     package func consent(of address: Address, toList list: String, user: String) async -> ListConsent {
-        let keys = borrow { $0.unsubscriptionKeys(of: [address.description], list: list, user: user) }
+        let keys = withNode { $0.unsubscriptionKeys(of: [address.description], list: list, user: user) }
         let found = keys.isEmpty ? [] : await lookUpSuppressions(keys).values.compactMap(OptOut.init(stored:))
         return found.isEmpty ? .given : found.contains { $0.origin == .complaint } ? .complained : .unsubscribed
     }

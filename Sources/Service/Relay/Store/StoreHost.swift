@@ -105,29 +105,29 @@ final class StoreHost {
 extension NodeHost {
     /// - Parameter isNew: The store's cluster version became active after the process started, so the store has no file yet.
     func openStoreIfActive(isNew: Bool) {
-        if store == nil, borrow({ $0.mayWrite(StoreChannel.store.version) }) {
+        if store == nil, withNode({ $0.mayWrite(StoreChannel.store.version) }) {
             store = StoreHost(self)
             store?.start(isNew: isNew)
             eventHost = mail.map { EventHost(self, erasures: $0.erasures) }
             eventHost?.start()
         }
-        if expiringStores == nil, borrow({ $0.mayWrite(StoreChannel.audit.version) }) {
+        if expiringStores == nil, withNode({ $0.mayWrite(StoreChannel.audit.version) }) {
             expiringStores = ExpiringStores(self)
             expiringStores?.start()
         }
     }
 
     var peerNames: Set<String> {
-        Set(acquainted.map(\.replica.node)).subtracting([borrow { $0.replica.node }])
+        Set(acquainted.map(\.replica.node)).subtracting([withNode { $0.replica.node }])
     }
 
     var livePeers: [ReplicaID] {
         let names = peerNames
-        return borrow { $0.live(at: Clock.now()) }.filter { names.contains($0.node) }
+        return withNode { $0.live(at: Clock.now()) }.filter { names.contains($0.node) }
     }
 
     /// The number of known nodes, but at least the configured number of replicas, because a new node knows no peers yet.
-    var clusterSize: Int { max(peerNames.count + 1, borrow { $0.wantedCopies }) }
+    var clusterSize: Int { max(peerNames.count + 1, withNode { $0.wantedCopies }) }
 
     var hasLiveMajority: Bool { 2 * (Set(livePeers.map(\.node)).count + 1) > clusterSize }
 

@@ -36,7 +36,7 @@ package final class SuppressionStore: @unchecked Sendable {
         self.host = host
         loop = host.loop
         peers = PeerLookups(host)
-        replica = host.borrow { $0.replica }
+        replica = host.withNode { $0.replica }
     }
 
     func start(isNew: Bool) {
@@ -83,7 +83,7 @@ package final class SuppressionStore: @unchecked Sendable {
     /// operation on the store. Later passes move records that a node wrote before it learned of cluster version 2.
     private func moveRecords() {
         let host = host
-        let records = host.borrow { $0.suppressionRecords() }
+        let records = host.withNode { $0.suppressionRecords() }
         guard !records.isEmpty else { return moveRecords(after: StoreHost.tickInterval) }
         merge(records) { [self] in
             guard moveFailure == nil else { return moveRecords(after: SuppressionStore.retry) }
@@ -94,7 +94,7 @@ package final class SuppressionStore: @unchecked Sendable {
     /// Migrates the suppression records that have arrived since the last pass, so that subsequent store reads include them.
     package func includeLateRecords() async {
         await loop.perform { [self] in
-            let records = host.borrow { $0.suppressionRecords() }
+            let records = host.withNode { $0.suppressionRecords() }
             if !records.isEmpty { merge(records) {} }
         }
     }

@@ -106,6 +106,6 @@ package struct Unsubscriptions: Sendable {
 extension NodeHost {
     /// Nil before cluster version 2.
     var unsubscriptions: Unsubscriptions? {
-        store.map { Unsubscriptions(store: $0.store, writesOrigins: borrow { $0.mayWrite(3) }) }
+        store.map { Unsubscriptions(store: $0.store, writesOrigins: withNode { $0.mayWrite(3) }) }
     }
 }

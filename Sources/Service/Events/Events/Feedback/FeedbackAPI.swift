@@ -104,9 +104,11 @@ package final class FeedbackAPI: HTTPService {
         guard refusals.withLock({ $0.isWithinLimit(request.client, at: Clock.instant()) }) else {
             return .error(429, "too many rejected requests from \(request.client); wait a minute")
         }
-        if status != 404 { recorder.proofs.refused(request.body, for: upstream, reason: why, at: Clock.instant()) }
+        if status != 404 {
+            recorder.proofs.recordRejectedRequest(request.body, for: upstream, reason: why, at: Clock.instant())
+        }
         recorder.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
-        if refusals.withLock({ $0.refused(request.client, at: Clock.instant()) }) {
+        if refusals.withLock({ $0.recordRefusal(request.client, at: Clock.instant()) }) {
             log.log(
                 "feedback-refused", .warning,
                 [
@@ -187,7 +189,7 @@ struct RefusedClients {
     }
 
     /// Counts a rejection, and returns whether to log it.
-    mutating func refused(_ client: String, at now: Instant) -> Bool {
+    mutating func recordRefusal(_ client: String, at now: Instant) -> Bool {
         begin(now)
         if counts.count < RefusedClients.clients || counts[client] != nil { counts[client, default: 0] += 1 }
         logged += 1

@@ -13,13 +13,13 @@ extension HistoryFollower {
     func migrateFeedbackFiles(on host: NodeHost) async {
         var imported: Set<String> = []
         repeat {
-            let isFinal = await host.loop.perform { host.borrow { $0.mayWrite(3) } }
+            let isFinal = await host.loop.perform { host.withNode { $0.mayWrite(3) } }
             do throws(DatabaseError) {
                 defer { hasImportedFeedback.store(true, ordering: .relaxed) }
                 try await importFeedbackFiles(deleting: isFinal, &imported)
                 if isFinal || imported.isEmpty { return }
             } catch {
-                log.historyFailed(error)
+                log.logHistoryFailure(error)
             }
         } while (try? await Task.sleep(for: .seconds(30))) != nil
     }
@@ -30,9 +30,9 @@ extension HistoryFollower {
         let names = try await export { history throws(DatabaseError) in try history.fileNames() }.get()
         for path in names.filter({ $0.hasPrefix("feedback-") }).map({ "\(directory.historyPath)/\($0)" }) {
             do throws(DatabaseError) {
-                if !imported.contains(path) { try await store(reportsIn: blocking { try readFile(path) ?? [] }) }
+                if !imported.contains(path) { try await store(reportsIn: runBlocking { try readFile(path) ?? [] }) }
                 imported.insert(path)
-                if deleting { try await blocking { try removeFile(at: path) } }
+                if deleting { try await runBlocking { try removeFile(at: path) } }
             } catch {
                 failure = error
             }
@@ -40,7 +40,8 @@ extension HistoryFollower {
         if let failure { throw failure }
     }
 
-    private func blocking<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value) async throws(DatabaseError)
+    private func runBlocking<Value: Sendable>(_ work: @escaping @Sendable () throws -> Value)
+        async throws(DatabaseError)
         -> Value
     {
         try await export { _ throws(DatabaseError) in try DatabaseError.wrapping(work) }.get()

@@ -12,14 +12,14 @@ import Testing
         let start = Instant(nanoseconds: 0)
         let alert = Alert(
             key: .init(name: name, subject: "b", severity: "degraded"), summary: "", nodes: ["b"], started: 0)
-        var (sightings, ledger) = (Sightings(at: start), AlertLedger())
+        var (sightings, ledger) = (ObservedProblems(at: start), AlertLedger())
         return stride(from: 0, to: 3600, by: 2).flatMap { second in
             let now = Now(instant: start + .seconds(second), wall: .epoch + .seconds(second))
             sightings.observe(isPresent(second) ? [alert] : [], planned: planned, silent: silent, at: now.instant)
             // Another node sends each time.
             var successor = AlertLedger()
             successor.merge(ledger)
-            let news = successor.news(sightings, onlyDegraded: false, at: now)
+            let news = successor.unsentAlerts(sightings, onlyDegraded: false, at: now)
             ledger.record(news)
             return news.map { $0.ended == nil ? second : -second }
         }

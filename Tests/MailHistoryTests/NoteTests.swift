@@ -42,8 +42,8 @@ struct NoteTests {
     private func expectTotals(_ bench: Bench, by: ReportQuery.Grouping = .provider) throws {
         let sums = try #require(try bench.report(by).groups.values.first)
         #expect([sums.accepted, sums.delivered, sums.bounced] == [2, 1, 1])
-        #expect([.resent, .confirmed, .opened, .clicked].map { sums.noted[$0] } == [1, 1, 1, 1])
-        #expect(sums.noted.confirmationTimes.count == 1)
+        #expect([.resent, .confirmed, .opened, .clicked].map { sums.noteCounts[$0] } == [1, 1, 1, 1])
+        #expect(sums.noteCounts.confirmationTimes.count == 1)
     }
 
     @Test("the order and the repetition of notes and frames do not matter", arguments: 0..<20 as Range<UInt64>)
@@ -63,7 +63,7 @@ struct NoteTests {
         try writer.commit([:])
         for by in [ReportQuery.Grouping.provider, .domain] { try expectTotals(bench, by: by) }
         let first = try #require(try bench.report(.upstream).groups["ses"])
-        #expect([first.delivered, first.bounced, first.noted[.resent]] == [0, 1, 1])
+        #expect([first.delivered, first.bounced, first.noteCounts[.resent]] == [0, 1, 1])
         #expect(try bench.find { $0.state = .bounced }.map(\.local) == ["ann"])
         #expect(try bench.find { $0.state = .delivered }.map(\.local) == ["bob"])
     }

@@ -292,11 +292,11 @@ struct RelayTLSTests {
     func handshakes() {
         var handshakes = Handshakes()
         for number in 1...Handshakes.maximum {
-            let timeout = number > Handshakes.maximum / 2 ? Handshakes.impatience : Handshakes.timeout
+            let timeout = number > Handshakes.maximum / 2 ? Handshakes.shortTimeout : Handshakes.timeout
             #expect(handshakes.begin() == timeout)
         }
         #expect(handshakes.begin() == nil && handshakes.refused == 1)
         handshakes.end(isDone: false)
-        #expect(handshakes.begin() == Handshakes.impatience && handshakes.failed == 1)
+        #expect(handshakes.begin() == Handshakes.shortTimeout && handshakes.failed == 1)
     }
 }

@@ -6,7 +6,7 @@ package func rate(_ value: Double) -> String {
         let tenths = Int((value * 10).rounded())
         return "\(tenths / 10).\(tenths % 10)"
     }
-    return grouped(whole(value))
+    return grouped(clampedInteger(value))
 }
 
 package func counted(_ count: Int, _ one: String, _ many: String? = nil) -> String {
@@ -44,7 +44,7 @@ package func folded(_ text: String, _ width: Int) -> [String] {
 }
 
 /// Formats a duration in its largest unit, for a table cell: `8s`, `12m`, `3h`, `2d`.
-package func brief(_ seconds: Double) -> String {
+package func briefDuration(_ seconds: Double) -> String {
     let whole = Int(max(0, min(seconds, 1e9)).rounded())
     if whole < 60 { return "\(whole)s" }
     if whole < 3600 { return "\(whole / 60)m" }
@@ -54,9 +54,9 @@ package func brief(_ seconds: Double) -> String {
 package func listed(_ names: [String]) -> String { names.listed() }
 
 /// A final line that names the nodes that did not respond; empty if all did.
-package func silence(_ silent: [String]) -> String {
+package func silentNodesLine(_ silent: [String]) -> String {
     silent.isEmpty ? "" : "no response from: \(silent.joined(separator: ", "))\n"
 }
 
 /// The nearest integer, within ±10¹⁸. Configured limits and prices can be larger than `Int` allows.
-package func whole(_ value: Double) -> Int { value.isNaN ? 0 : Int(min(max(value, -1e18), 1e18).rounded()) }
+package func clampedInteger(_ value: Double) -> Int { value.isNaN ? 0 : Int(min(max(value, -1e18), 1e18).rounded()) }

@@ -37,7 +37,7 @@ struct ColumnLayout {
                 line: line, text: "this is an export of unsubscribes", advice: ["use baton unsubscribes import"])
         }
         for (heading, use) in options.uses {
-            for index in try indices(named: heading, by: "column") { columns[index].given = use }
+            for index in try indices(named: heading, by: "column") { columns[index].declaredUse = use }
         }
         try applyDeclaredConsent()
         try chooseAddress()
@@ -94,7 +94,7 @@ struct ColumnLayout {
             throw Malformed(line: line, text: "name the column with the addresses with --email-column: \(headings)")
         }
         columns[address].field = .address
-        columns[address].given = nil
+        columns[address].declaredUse = nil
     }
 
     /// Finds the fields by their headings in Baton's and the providers' exports.
@@ -160,14 +160,14 @@ struct ColumnLayout {
             {
                 // Other consent columns are left over from earlier imports.
                 let option = ImportOption.column(column.reference, survey.consentRule?.kind.rawValue ?? "opt-out")
-                columns[index].given = .text
+                columns[index].declaredUse = .text
                 columns[index].warnings.append(
                     "\(column.heading) is not read as consent, because baton's export has that in the column unsubscribed; "
                         + "if you have edited it, add \(option)")
             } else if survey.heading.mayBePostal && hasEmailOptOut
                 || isOwnExport && survey.numbers.unclearValue(among: survey.filled) != nil
             {
-                columns[index].given = .text
+                columns[index].declaredUse = .text
             } else if survey.heading.mayBePostal, survey.filled > 0 {
                 columns[index].warnings.append(
                     "\(column.heading) is read as an opt-out; if it is about letters, add \(ImportOption.column(column.reference, "text"))"

@@ -85,7 +85,7 @@ struct ConsentRule {
     }
 
     /// Gives unknown values a meaning, once the operator has declared the consent. Under an opt-out heading they never allow mail.
-    mutating func settle(hasEverybodyAgreed: Bool) {
+    mutating func resolveUnknownValues(hasEverybodyAgreed: Bool) {
         fallback = kind == .status || kind == .optIn && hasEverybodyAgreed ? .unstated : .neverSubscribed
     }
 

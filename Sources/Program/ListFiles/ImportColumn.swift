@@ -9,7 +9,7 @@ struct ImportColumn {
     let isOptInTime: Bool
     var field: ImportFile.Field?
     var rule: ConsentRule?
-    var given: ImportOptions.Use?
+    var declaredUse: ImportOptions.Use?
     /// The name under which the column's values are stored with the contacts; nil if they are not.
     var attribute: String?
     var warnings: [String] = []
@@ -32,29 +32,33 @@ struct ImportColumn {
 
     /// Whether neither an option nor an earlier step has decided the column's meaning.
     var isOpen: Bool {
-        switch given {
+        switch declaredUse {
         case nil, .date: field == nil && rule == nil
         default: false
         }
     }
 
-    var isIgnored: Bool { if case .ignore = given { rule == nil } else { false } }
+    var isIgnored: Bool { if case .ignore = declaredUse { rule == nil } else { false } }
     var hasSubscribers: Bool { known.contains { !$0.isEmpty && $1 < .unsubscribed } }
 
     // MARK: Choosing
 
     mutating func chooseRule() {
         guard rule == nil else { return }
-        if case .consent(let kind) = given { rule = ConsentRule(kind) } else if isOpen { rule = survey.consentRule }
+        if case .consent(let kind) = declaredUse {
+            rule = ConsentRule(kind)
+        } else if isOpen {
+            rule = survey.consentRule
+        }
     }
 
     mutating func adaptRule(to options: ImportOptions, isAlone: Bool) {
         rule?.adapt(to: survey.sample, meanings: options.meanings, isAlone: isAlone)
-        if options.declaresConsent, given == nil, isStatusOfSomethingElse {
-            (rule, given) = (nil, .text)
+        if options.declaresConsent, declaredUse == nil, isStatusOfSomethingElse {
+            (rule, declaredUse) = (nil, .text)
             warnings.append("\(heading) is not read as consent, because --consent does not name it")
         }
-        if options.declaresConsent { rule?.settle(hasEverybodyAgreed: options.hasEverybodyAgreed) }
+        if options.declaresConsent { rule?.resolveUnknownValues(hasEverybodyAgreed: options.hasEverybodyAgreed) }
         for value in survey.sample + [""] { known[value] = rule?.consent(value) }
     }
 
@@ -68,7 +72,8 @@ struct ImportColumn {
 
     /// Whether the cell excludes its contact by a word that could also be about a booking, or about partners' offers.
     func excludesWeakly(_ cell: String) -> Bool {
-        guard given == nil, let rule, rule.declared == nil, let consent = consent(cell), consent > .subscribed else {
+        guard declaredUse == nil, let rule, rule.declared == nil, let consent = consent(cell), consent > .subscribed
+        else {
             return false
         }
         let word = ConsentRule.word(cell)
@@ -77,7 +82,7 @@ struct ImportColumn {
 
     /// Decides how dates and numbers are read, or returns the question that would.
     mutating func chooseFormat(_ fallback: WrittenDate.Order?) -> ImportQuestion? {
-        switch given {
+        switch declaredUse {
         case .ignore, .text, .number: return nil
         case .date(let own): order = own
         case .consent, nil: break
@@ -151,7 +156,9 @@ struct ImportColumn {
         return Set(date.readings.values).count == 1 ? date.readings.values.first : nil
     }
 
-    func number(_ cell: String) -> String? { if case .number(let sign) = given { sign.number(cell) } else { nil } }
+    func number(_ cell: String) -> String? {
+        if case .number(let sign) = declaredUse { sign.number(cell) } else { nil }
+    }
 
     mutating func count(_ cell: String, line: Int) {
         if let consent = consent(cell) {

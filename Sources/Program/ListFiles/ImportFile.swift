@@ -49,10 +49,10 @@ package struct ImportFile {
     private var questions: [ImportQuestion] = []
     package private(set) var rowCount = 0
     /// Of the rows with a dated opt-out and a sign of a subscription: those who came back, and the lines of the others.
-    private var returned = 0
+    private var resubscribedCount = 0
     private var conflicts: [Int] = []
     /// For each column, the number of rows that it excludes although another column has their opt-in.
-    private var overruled: [Int: Int] = [:]
+    private var overruledOptIns: [Int: Int] = [:]
 
     package init(_ sheets: [Sheet], of content: Content, _ options: ImportOptions) throws {
         let names = sheets.prefix(50).map(\.name).joined(separator: ", ")
@@ -149,7 +149,7 @@ package struct ImportFile {
         let titles =
             table.titles + [.init(line: line, fields: address.map(\.heading.text)), .init(line: 1, fields: [name])]
         optOutTitle = titles.first(where: \.suggestsOptOuts) ?? section
-        if content == .contacts, let title = optOutTitle, !states(.unsubscribed), !options.hasEverybodyAgreed {
+        if content == .contacts, let title = optOutTitle, !containsConsent(.unsubscribed), !options.hasEverybodyAgreed {
             throw Malformed(
                 line: title.line, text: "\"\(title.text)\" suggests that the contacts below it do not want mail",
                 advice: ["if so, give them to baton unsubscribes import", "otherwise, say so with --all-agreed"]
@@ -168,16 +168,17 @@ package struct ImportFile {
     package var warnings: [String] {
         var warnings = ([table.rows.isEmpty ? "the file has no rows" : table.warning] + columns.map(\.dateWarning))
             .compactMap(\.self)
-        if returned > 0 {
+        if resubscribedCount > 0 {
             warnings.append(
-                "rows that count as subscribed, because they opted in again after their opt-out: \(grouped(returned))")
+                "rows that count as subscribed, because they opted in again after their opt-out: \(grouped(resubscribedCount))"
+            )
         }
         if let line = conflicts.first {
             warnings.append(
                 "rows that count as unsubscribed, although they may have subscribed again: \(grouped(conflicts.count)), first in line \(line)"
             )
         }
-        for (index, count) in overruled.sorted(by: <) {
+        for (index, count) in overruledOptIns.sorted(by: <) {
             warnings.append(
                 "\(columns[index].heading) excludes \(counted(count, "row")) with an opt-in in another column; "
                     + "if it is not about this mail, add \(ImportOption.column(columns[index].reference, "text"))")
@@ -185,7 +186,7 @@ package struct ImportFile {
         return warnings + columns.flatMap(\.warnings)
     }
 
-    package var hasDisagreeingColumns: Bool { !overruled.isEmpty }
+    package var hasDisagreeingColumns: Bool { !overruledOptIns.isEmpty }
 
     /// Whether nothing in the file says that its people have opted out, so that it may be a file of contacts.
     package var lacksOptOuts: Bool { optOutTitle == nil && !has(.origin) && columns.allSatisfy { $0.rule == nil } }
@@ -200,7 +201,7 @@ package struct ImportFile {
     package func forEachRow(_ visit: (Row) throws -> Void) throws { try table.forEachRow { try visit(read($0)) } }
 
     /// Whether some cell states this consent.
-    package func states(_ consent: Consent) -> Bool { mapping.contains { $0.consent?[consent.name] != nil } }
+    package func containsConsent(_ consent: Consent) -> Bool { mapping.contains { $0.consent?[consent.name] != nil } }
 
     /// Whether a column or a title says that the file is about consent, as opposed to bounces.
     package var isAboutConsent: Bool {
@@ -226,17 +227,17 @@ package struct ImportFile {
             for index in indices { columns[index].count(row.fields[index], line: row.line) }
             if indices.count > 1, indices.contains(where: { columns[$0].consent(row.fields[$0]) == .subscribed }) {
                 for index in indices where columns[index].excludesWeakly(row.fields[index]) {
-                    overruled[index, default: 0] += 1
+                    overruledOptIns[index, default: 0] += 1
                 }
             }
-            let signs = indices.compactMap { signsOfReturn(after: $0, in: row.fields) }
-            if signs.contains(1) { conflicts.append(row.line) } else if signs.contains(2) { returned += 1 }
+            let signs = indices.compactMap { signsOfResubscription(after: $0, in: row.fields) }
+            if signs.contains(1) { conflicts.append(row.line) } else if signs.contains(2) { resubscribedCount += 1 }
         }
     }
 
     /// Exports keep the date of an opt-out when someone subscribes again. Counts the two signs of that: a status that says
     /// subscribed, and a later opt-in. Nil unless the cell at the index is a dated opt-out.
-    private func signsOfReturn(after index: Int, in cells: [String]) -> Int? {
+    private func signsOfResubscription(after index: Int, in cells: [String]) -> Int? {
         func time(_ index: Int) -> WallTime? {
             columns[index].date(cells[index]).flatMap { WallTime(date: Array($0.utf8)) }
         }
@@ -272,7 +273,7 @@ package struct ImportFile {
                     field == .address ? columns[index].address(cell) : field == .at ? time : time ?? cell
             }
             guard let consent = columns[index].consent(cell) else { continue }
-            if consent == .unsubscribed, signsOfReturn(after: index, in: source.fields) == 2 { continue }
+            if consent == .unsubscribed, signsOfResubscription(after: index, in: source.fields) == 2 { continue }
             row.consent = max(row.consent ?? consent, consent)
             if consent == .neverSubscribed, columns[index].rule?.isRefusal(cell) == true { row.isRefusal = true }
             if consent == .unsubscribed { optedOutAt = optedOutAt ?? time }

@@ -119,7 +119,7 @@ struct DateSurvey {
     private(set) var placeholders = 0
     /// The first value that is not a date.
     private(set) var unreadable: (line: Int, text: String)?
-    private var misfits: [WrittenDate.Order: Cell] = [:]
+    private var counterexamples: [WrittenDate.Order: Cell] = [:]
     private var ambiguous, shortYear: Cell?
     private var hasOnlyDots = true
 
@@ -132,8 +132,8 @@ struct DateSurvey {
             return
         }
         count += 1
-        for order in WrittenDate.Order.allCases where date.readings[order] == nil && misfits[order] == nil {
-            misfits[order] = (line, text)
+        for order in WrittenDate.Order.allCases where date.readings[order] == nil && counterexamples[order] == nil {
+            counterexamples[order] = (line, text)
         }
         if date.hasShortYear, shortYear == nil { shortYear = (line, text) }
         guard date.readings.values.contains(where: { $0 != date.readings.values.first }) else { return }
@@ -151,16 +151,16 @@ struct DateSurvey {
         func failure(_ cell: Cell, _ text: String) -> Unclear {
             Unclear(
                 text: "the date \(cell.text) in line \(cell.line) \(text)",
-                orders: WrittenDate.Order.allCases.filter { misfits[$0] == nil })
+                orders: WrittenDate.Order.allCases.filter { counterexamples[$0] == nil })
         }
         if let given {
-            guard let cell = misfits[given] else { return given }
+            guard let cell = counterexamples[given] else { return given }
             throw failure(cell, "is not in the order \(given)")
         }
         if let shortYear {
             throw failure(shortYear, "has a year of two digits, which --date-order reads as 1940 to 2039")
         }
-        switch (misfits[.dmy], misfits[.mdy], ambiguous) {
+        switch (counterexamples[.dmy], counterexamples[.mdy], ambiguous) {
         case (nil, _?, _): return .dmy
         case (_?, nil, _): return .mdy
         case (_, _, nil): return nil

@@ -13,7 +13,7 @@ class BufferedSocket: WatchedDescriptor {
     private var sent = 0
     private var isWatchingOutput = false
     /// Input that `consumeInput` has not consumed yet, such as half a line.
-    private var rest: [UInt8] = []
+    private var unconsumedInput: [UInt8] = []
     /// Nil without TLS.
     private(set) var tls: TLSStream?
     private var isInHandshake: Bool
@@ -47,14 +47,16 @@ class BufferedSocket: WatchedDescriptor {
         case .failed(.reset(let number)): return end(BufferedSocket.text(of: number))
         case .failed(let error): return end(error.description)
         }
-        if rest.isEmpty {
+        if unconsumedInput.isEmpty {
             let bytes = UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count])
             let taken = consumeInput(bytes)
-            if taken < count, !isClosed { rest.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[taken...])) }
+            if taken < count, !isClosed {
+                unconsumedInput.append(contentsOf: UnsafeRawBufferPointer(rebasing: bytes[taken...]))
+            }
         } else {
-            rest.append(contentsOf: UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count]))
-            let taken = rest.withUnsafeBytes { consumeInput($0) }
-            rest.removeFirst(min(taken, rest.count))
+            unconsumedInput.append(contentsOf: UnsafeRawBufferPointer(rebasing: loop.scratch[0..<count]))
+            let taken = unconsumedInput.withUnsafeBytes { consumeInput($0) }
+            unconsumedInput.removeFirst(min(taken, unconsumedInput.count))
         }
     }
 

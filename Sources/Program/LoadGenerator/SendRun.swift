@@ -28,12 +28,12 @@ final class SendRun {
     private var retryQueue: [(message: Message, from: Int64)] = []
     private var pending = 0
     /// Connections lost since the last 250.
-    private var losses = 0
+    private var consecutiveLosses = 0
     private let started: Int64
     private var lastAccepted: Int64
 
     /// The delay before a retry or reconnect. It is short compared with the failover times that a run measures.
-    private static let pause = Duration.milliseconds(50)
+    private static let retryDelay = Duration.milliseconds(50)
 
     init(_ options: SendOptions, book: MessageLog?) {
         self.options = options
@@ -89,7 +89,7 @@ final class SendRun {
 
     private func dueAt(_ number: Int) -> Int64 {
         guard let rate = options.rate else { return 0 }
-        return started + Int64(whole(Double(number - options.first) / rate * 1e9))
+        return started + Int64(clampedInteger(Double(number - options.first) / rate * 1e9))
     }
 
     /// Parks a session that has nothing to send, until a message is due.
@@ -123,7 +123,7 @@ final class SendRun {
         pending -= 1
         let latency = loop.now - transaction.dotSentAt
         lastAccepted = loop.now
-        losses = 0
+        consecutiveLosses = 0
         statistics.accepted += 1
         statistics.acceptedBytes += transaction.size
         statistics.latencies.add(nanoseconds: latency)
@@ -181,7 +181,7 @@ final class SendRun {
         pending -= 1
         var message = message
         message.tries += 1
-        retryQueue.append((message, loop.now + Int64(SendRun.pause.components.attoseconds / 1_000_000_000)))
+        retryQueue.append((message, loop.now + Int64(SendRun.retryDelay.components.attoseconds / 1_000_000_000)))
         scheduleWakeUp()
     }
 
@@ -237,13 +237,13 @@ final class SendRun {
     }
 
     private func reconnect() {
-        losses += 1
+        consecutiveLosses += 1
         // Without retries a server that cannot be reached ends the run, once every session has tried it.
-        if !options.retries, losses > 2 * options.sessions + options.servers.count {
+        if !options.retries, consecutiveLosses > 2 * options.sessions + options.servers.count {
             isStopping = true
             statistics.failureReason = statistics.lastLoss
         }
-        loop.after(SendRun.pause) { [self] in
+        loop.after(SendRun.retryDelay) { [self] in
             if !isStopping { connect() }
         }
     }

@@ -21,10 +21,10 @@ final class SendSession: BufferedSocket {
     private enum Awaited { case greeting, ehlo, helo, startTLS, login, reset, mail, recipient, data, dot, quit }
 
     private unowned let run: SendRun
-    private var awaited: [Awaited] = []
-    /// `opening` is the transaction that is sending its envelope; `finishing` awaits the reply to its final dot.
-    private var opening: Transaction?
-    private var finishing: Transaction?
+    private var awaitedReplies: [Awaited] = []
+    /// `envelopeTransaction` is the transaction that is sending its envelope; `finishingTransaction` awaits the reply to its final dot.
+    private var envelopeTransaction: Transaction?
+    private var finishingTransaction: Transaction?
     /// The commands that must wait for the reply to the previous command; used only without pipelining.
     private var held: [(String, Awaited)] = []
     private var pipelines = false
@@ -37,23 +37,25 @@ final class SendSession: BufferedSocket {
     init(descriptor: Int32, run: SendRun, tls: TLSStream?) {
         self.run = run
         lastProgress = run.loop.now
-        awaited = [.greeting]
+        awaitedReplies = [.greeting]
         super.init(descriptor: descriptor, loop: run.loop, isConnecting: true, tls: tls)
     }
 
-    var isIdle: Bool { isReady && opening == nil && finishing == nil && awaited.isEmpty }
-    var isWaiting: Bool { !awaited.isEmpty }
+    var isIdle: Bool { isReady && envelopeTransaction == nil && finishingTransaction == nil && awaitedReplies.isEmpty }
+    var isWaiting: Bool { !awaitedReplies.isEmpty }
 
     /// Starts the next transaction if a message is due. The caller must call `flush`.
     func takeNext() {
-        guard isReady, opening == nil, held.isEmpty, finishing == nil || pipelinesAhead else { return }
+        guard isReady, envelopeTransaction == nil, held.isEmpty, finishingTransaction == nil || pipelinesAhead else {
+            return
+        }
         if let limit = run.options.messagesPerSession, messages >= limit {
-            if finishing == nil, awaited.isEmpty { sendCommand("QUIT", .quit) }
+            if finishingTransaction == nil, awaitedReplies.isEmpty { sendCommand("QUIT", .quit) }
             return
         }
         guard let message = run.next() else { return run.park(self) }
         messages += 1
-        opening = Transaction(message: message)
+        envelopeTransaction = Transaction(message: message)
         if mustReset { sendCommand("RSET", .reset) }
         mustReset = false
         sendCommand("MAIL FROM:<\(run.mail.sender(message.number))>", .mail)
@@ -62,10 +64,10 @@ final class SendSession: BufferedSocket {
     }
 
     private func sendCommand(_ line: String, _ expected: Awaited) {
-        if pipelines || awaited.isEmpty {
+        if pipelines || awaitedReplies.isEmpty {
             output.append(contentsOf: line.utf8)
             output.append(contentsOf: [0x0d, 0x0a])
-            awaited.append(expected)
+            awaitedReplies.append(expected)
         } else {
             held.append((line, expected))
         }
@@ -93,9 +95,9 @@ final class SendSession: BufferedSocket {
     }
 
     private func handleReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        guard !awaited.isEmpty else { return abandon(SendSession.text(line)) }
+        guard !awaitedReplies.isEmpty else { return abandon(SendSession.text(line)) }
         let isPositive = code < 400
-        switch awaited.removeFirst() {
+        switch awaitedReplies.removeFirst() {
         case .greeting:
             guard isPositive else { return abandon(SendSession.text(line)) }
             sendCommand("EHLO \(run.options.helo)", .ehlo)
@@ -121,7 +123,7 @@ final class SendSession: BufferedSocket {
         case .mail:
             if !isPositive { recordRejection(code, line) }
         case .recipient:
-            if isPositive { opening?.acceptedRecipients += 1 } else { recordRejection(code, line) }
+            if isPositive { envelopeTransaction?.acceptedRecipients += 1 } else { recordRejection(code, line) }
         case .data: handleDataReply(code, line)
         case .dot: handleFinalReply(code, line)
         case .quit:
@@ -129,7 +131,7 @@ final class SendSession: BufferedSocket {
             return run.removeSession(self, why: nil)
         }
         if code == 421, !isClosed { return abandon(SendSession.text(line)) }
-        if awaited.isEmpty, !held.isEmpty {
+        if awaitedReplies.isEmpty, !held.isEmpty {
             let (next, expected) = held.removeFirst()
             sendCommand(next, expected)
         }
@@ -137,12 +139,12 @@ final class SendSession: BufferedSocket {
     }
 
     private func recordRejection(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        if opening?.rejection == nil { opening?.rejection = (code, SendSession.text(line)) }
+        if envelopeTransaction?.rejection == nil { envelopeTransaction?.rejection = (code, SendSession.text(line)) }
     }
 
     private func handleDataReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        guard var transaction = opening else { return }
-        opening = nil
+        guard var transaction = envelopeTransaction else { return }
+        envelopeTransaction = nil
         guard code == 354 else {
             if transaction.rejection == nil { transaction.rejection = (code, SendSession.text(line)) }
             mustReset = true
@@ -152,13 +154,13 @@ final class SendSession: BufferedSocket {
             transaction.message.number, stamp: transaction.message.firstTry, to: &output)
         transaction.dotEnd = queuedBytes
         transaction.dotSentAt = loop.now
-        awaited.append(.dot)
-        finishing = transaction
+        awaitedReplies.append(.dot)
+        finishingTransaction = transaction
     }
 
     private func handleFinalReply(_ code: Int, _ line: UnsafeRawBufferPointer) {
-        guard var transaction = finishing else { return }
-        finishing = nil
+        guard var transaction = finishingTransaction else { return }
+        finishingTransaction = nil
         if code < 400 {
             run.recordAcceptance(transaction, reply: SendSession.text(line))
         } else {
@@ -174,7 +176,7 @@ final class SendSession: BufferedSocket {
     }
 
     override func handleDisconnect(_ why: String) {
-        if let transaction = finishing {
+        if let transaction = finishingTransaction {
             // If the final dot is still in the output buffer, the server cannot have accepted the message.
             if sentBytes >= transaction.dotEnd {
                 run.handleMissingReply(transaction, why)
@@ -182,16 +184,16 @@ final class SendSession: BufferedSocket {
                 run.handleInterruption(transaction, why)
             }
         }
-        if let transaction = opening { run.handleInterruption(transaction, why) }
-        finishing = nil
-        opening = nil
+        if let transaction = envelopeTransaction { run.handleInterruption(transaction, why) }
+        finishingTransaction = nil
+        envelopeTransaction = nil
         run.removeSession(self, why: why)
     }
 
     func giveUpWaiting() { abandon("timed out waiting for a reply") }
 
     private func recordExtension(_ line: UnsafeRawBufferPointer) {
-        guard awaited.first == .ehlo, line.count >= 14 else { return }
+        guard awaitedReplies.first == .ehlo, line.count >= 14 else { return }
         if SendSession.text(line).dropFirst(4).uppercased() == "PIPELINING" {
             pipelines = run.options.pipelining != .off
             pipelinesAhead = run.options.pipelining == .ahead

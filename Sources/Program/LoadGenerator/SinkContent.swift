@@ -17,13 +17,13 @@ struct SinkContent {
     private(set) var sentAt: Int64 = 0
     /// The whole dot-stuffed message; filled only with `--keep`.
     private(set) var kept: [UInt8] = []
-    private let keeps: Bool
+    private let savesContent: Bool
     private var isInHeader = true
     /// The last two bytes consumed. A dot ends the message only after CRLF; the initial value allows an empty message.
     private var last: (UInt8, UInt8) = (0x0d, 0x0a)
     private static let headerLimit = 64 << 10
 
-    init(keeps: Bool) { self.keeps = keeps }
+    init(keeps: Bool) { self.savesContent = keeps }
 
     /// Consumes as many bytes as it can, and reports whether the final dot was among them.
     mutating func read(_ bytes: UnsafeRawBufferPointer) -> (taken: Int, isComplete: Bool) {
@@ -100,6 +100,6 @@ struct SinkContent {
     }
 
     private mutating func keep(_ bytes: UnsafeRawBufferPointer) {
-        if keeps { kept.append(contentsOf: bytes) }
+        if savesContent { kept.append(contentsOf: bytes) }
     }
 }

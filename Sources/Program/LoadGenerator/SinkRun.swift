@@ -31,7 +31,7 @@ final class SinkRun {
             lines.enumerated().map { "250\($0.offset == lines.count - 1 ? " " : "-")\($0.element)\r\n" }.joined().utf8)
     }
 
-    var keeps: Bool { keepDirectory != nil }
+    var savesContent: Bool { keepDirectory != nil }
 
     /// Serves a listening socket until a signal arrives or `--count` is reached.
     func run(listening descriptor: Int32) {

@@ -16,7 +16,7 @@ final class SinkSession: BufferedSocket {
     private var isClosing = false
     private var isSilent = false
     /// A `lose` rule has triggered: the message is recorded, but gets no reply.
-    private var isLosing = false
+    private var omitsFinalReply = false
 
     init(descriptor: Int32, run: SinkRun, number: Int) {
         self.run = run
@@ -84,7 +84,7 @@ final class SinkSession: BufferedSocket {
             if recipientCount == 0 || !isInTransaction { return appendReply("554 5.5.1 No valid recipients\r\n") }
             if applyRule(at: .data) { return }
             appendReply("354 Go on\r\n")
-            state = .content(SinkContent(keeps: run.keeps))
+            state = .content(SinkContent(keeps: run.savesContent))
         case "RSET":
             isInTransaction = false
             appendReply("250 2.0.0 Ok\r\n")
@@ -97,8 +97,8 @@ final class SinkSession: BufferedSocket {
     private func finishMessage(_ content: SinkContent) {
         isInTransaction = false
         if applyRule(at: .dot) {
-            if !isLosing { return }
-            isLosing = false
+            if !omitsFinalReply { return }
+            omitsFinalReply = false
             return run.recordArrival(
                 content, from: sender, to: recipients, recipients: recipientCount, connection: number)
         }
@@ -118,7 +118,7 @@ final class SinkSession: BufferedSocket {
             if code == 421 || stage == .connect && code >= 400 { isClosing = true }
         case .lose:
             run.statistics.replies["\(stage.rawValue) lose", default: 0] += 1
-            isLosing = true
+            omitsFinalReply = true
             output.removeAll()
             isClosing = true
         case .drop:

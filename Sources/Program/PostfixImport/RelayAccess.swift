@@ -25,7 +25,7 @@ struct RelayAccess {
     private let parameters: Parameters
     private let ownNetworks: NetworkSet
     /// The clients listed in `mynetworks` or an access table. Only these are converted, even if Postfix lets others relay.
-    private var named: NetworkSet
+    private var listedClients: NetworkSet
     private var unconvertedRules: [(subject: String, clients: NetworkSet)] = []
     private(set) var clients = NetworkSet.all
     /// Further clients, which may send only to `relay_domains`.
@@ -39,7 +39,7 @@ struct RelayAccess {
     init(_ converter: Converter, _ parameters: Parameters) {
         (self.converter, self.parameters) = (converter, parameters)
         ownNetworks = converter.ownNetworks(parameters)
-        named = ownNetworks
+        listedClients = ownNetworks
         var isGuarded = false
         var possible = NetworkSet.all
         for stage in Self.stages {
@@ -59,16 +59,16 @@ struct RelayAccess {
             clients = NetworkSet()
         }
         (clients, limitedClients) = (
-            clients.subtracting(limitedClients), named.intersection(clients).intersection(limitedClients)
+            clients.subtracting(limitedClients), listedClients.intersection(clients).intersection(limitedClients)
         )
-        if !clients.subtracting(named).isEmpty {
+        if !clients.subtracting(listedClients).isEmpty {
             converter.addDifference(
                 "smtpd_relay_restrictions", "Postfix may relay for clients outside mynetworks; Baton does not")
         }
-        clients = named.intersection(clients)
-        isUncertain = !named.intersection(possible).isEmpty && !unconvertedRules.isEmpty
+        clients = listedClients.intersection(clients)
+        isUncertain = !listedClients.intersection(possible).isEmpty && !unconvertedRules.isEmpty
         for rule in unconvertedRules {
-            let lost = named.intersection(rule.clients)
+            let lost = listedClients.intersection(rule.clients)
             let effect = ", so \(lost.summary) may not relay; if they should, name all networks with --relay-from"
             converter.addDifference(rule.subject, "not converted" + (lost.isEmpty ? "" : effect))
         }
@@ -84,7 +84,7 @@ struct RelayAccess {
             let subject = "\(name) \(word) \(argument)".trimmed
             defer { isWarning = word == "warn_if_reject" }
             let concernsLogins = !words[..<rest.startIndex].contains("permit_sasl_authenticated")
-            let concernsClients = !named.intersection(undecided).isEmpty
+            let concernsClients = !listedClients.intersection(undecided).isEmpty
             switch word {
             case "warn_if_reject", "permit_sasl_authenticated": break
             case "permit": return permitted.union(undecided)
@@ -109,7 +109,8 @@ struct RelayAccess {
             case "check_sender_access", "check_recipient_access", "check_helo_access":
                 let table = converter.table(named: argument, in: name)
                 let isExclusive =
-                    named.intersection(permitted).isEmpty && limitedClients.isEmpty && word != "check_helo_access"
+                    listedClients.intersection(permitted).isEmpty && limitedClients.isEmpty
+                    && word != "check_helo_access"
                 if isExclusive, convertAllowList(table, isSender: word == "check_sender_access", next: rest.first) {
                     return permitted.union(undecided)
                 }
@@ -161,7 +162,7 @@ struct RelayAccess {
         }
         // Remember the clients that the table permits, to warn if the converted configuration omits them.
         for rule in rules where !rule.entry.isRejection && rule.entry.action != "DUNNO" {
-            named = named.union(rule.clients)
+            listedClients = listedClients.union(rule.clients)
         }
         guard isComplete else { return false }
         var unmatched = undecided

@@ -39,7 +39,7 @@ struct SendmailMailer {
         var outcome = expand(letter.recipients)
         deliver(letter, &outcome)
         do {
-            try settle(letter, &outcome, arrival: Clock.wall())
+            try handleUnaccepted(letter, &outcome, arrival: Clock.wall())
         } catch {
             let cause = outcome.rejected.first?.description ?? outcome.reason
             let sent = outcome.accepted == 0 ? "not sent" : "sent to only \(counted(outcome.accepted, "recipient"))"
@@ -102,7 +102,9 @@ struct SendmailMailer {
     }
 
     /// Bounces, holds or spools the recipients that were not accepted. If it throws, `outcome.unsettled` lists the unhandled ones.
-    func settle(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime) throws(CommandFailure) {
+    func handleUnaccepted(_ letter: SendmailLetter, _ outcome: inout SendmailOutcome, arrival: WallTime)
+        throws(CommandFailure)
+    {
         var rest = letter
         if !outcome.waiting.isEmpty {
             (rest.recipients, rest.holdReason) = (outcome.waiting, nil)

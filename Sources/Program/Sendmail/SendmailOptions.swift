@@ -24,7 +24,7 @@ struct SendmailOptions: Equatable {
     var settingsFile = "/etc/baton-sendmail.conf"
 
     /// Options that take a value, in the same argument or the next.
-    private static let valued = Set("ABCFLNORVXbefhopr")
+    private static let optionsWithValue = Set("ABCFLNORVXbefhopr")
     /// Flags about queueing, error reporting and verbosity, which other MTAs ignore too.
     private static let ignored = Set("GIUmnv")
 
@@ -48,7 +48,7 @@ struct SendmailOptions: Equatable {
                     // An interval, as in `-q30m`, is ignored: a systemd timer runs the queue.
                     task = .flush
                     letters = ""
-                } else if Self.valued.contains(letter) {
+                } else if Self.optionsWithValue.contains(letter) {
                     guard let value = letters.isEmpty ? rest.popFirst() : String(letters) else {
                         throw UsageError("-\(letter) needs a value")
                     }

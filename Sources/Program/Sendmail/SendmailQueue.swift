@@ -77,10 +77,10 @@ extension SendmailMailer {
     ) throws(CommandFailure) {
         defer { for note in outcome.diagnostics { SendmailCommand.warn("\(entry.name): \(note)") } }
         do {
-            try settle(letter, &outcome, arrival: entry.arrival)
+            try handleUnaccepted(letter, &outcome, arrival: entry.arrival)
         } catch {
             // Remove settled recipients from the file in place, or each queue run would resend to them while the disk is full.
-            try spool.narrow(entry, to: outcome.unsettled)
+            try spool.reduceRecipients(entry, to: outcome.unsettled)
             throw error
         }
         try spool.remove(entry.name)

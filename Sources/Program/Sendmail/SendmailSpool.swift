@@ -43,7 +43,7 @@ struct SendmailSpool {
     }
 
     /// Overwrites the recipients in place. That is not atomic, but needs no free space.
-    func narrow(_ entry: Entry, to recipients: [String]) throws(CommandFailure) {
+    func reduceRecipients(_ entry: Entry, to recipients: [String]) throws(CommandFailure) {
         var letter = entry.letter
         letter.recipients = recipients
         var line = try letter.envelopeLine()

@@ -18,7 +18,7 @@ internal import Submission
 /// Each method checks that the data belongs to the key, and then calls a service, which audits changes under the key's name.
 struct KeyAccount: Account, CampaignAPI {
     /// The most messages that one pass of a bulk cancellation selects.
-    private static let cancelledAtOnce = 4000
+    private static let cancellationsPerPass = 4000
     private static let maximumPasses = 250
     private static let auditReason = "requested with an API key"
 
@@ -60,7 +60,7 @@ struct KeyAccount: Account, CampaignAPI {
     // MARK: Messages
 
     func message(_ id: ULID) async throws -> SentMessage? {
-        try await available { try await services.sentMessage(MessageID(id), user: key.name) }
+        try await withTransientErrors { try await services.sentMessage(MessageID(id), user: key.name) }
     }
 
     func cancel(_ selection: MailSelection) async throws {
@@ -76,7 +76,7 @@ struct KeyAccount: Account, CampaignAPI {
 
     private func cancelAll(_ query: KeyMailQuery) async throws {
         for _ in 0..<KeyAccount.maximumPasses {
-            let found = await services.queuedMail(query, limit: KeyAccount.cancelledAtOnce)
+            let found = await services.queuedMail(query, limit: KeyAccount.cancellationsPerPass)
             if !found.ids.isEmpty {
                 _ = try await cancel(ids: found.ids)
             } else if found.silent.isEmpty {
@@ -112,7 +112,7 @@ struct KeyAccount: Account, CampaignAPI {
 
     func suppressions() async throws -> [SuppressedAddress] {
         await services.catchUp()
-        let entries = try await available {
+        let entries = try await withTransientErrors {
             try await SuppressionSource(services).entries(causedBy: key.name, at: services.state.time())
         }
         return entries.map { SuppressedAddress($0) }.sorted { $0.address < $1.address }
@@ -123,7 +123,7 @@ struct KeyAccount: Account, CampaignAPI {
             throw RequestError(.tooLarge, "at most \(SuppressionService.maximumSuppressions) addresses in one request")
         }
         await services.catchUp()
-        let records = try await available {
+        let records = try await withTransientErrors {
             try await SuppressionSource(services).find(
                 Set(addresses.flatMap(Suppression.keys)), at: services.state.time())
         }
@@ -133,14 +133,16 @@ struct KeyAccount: Account, CampaignAPI {
     func remove(_ suppressions: [SuppressedAddress]) async throws {
         let list = SuppressionService(services, for: caller("suppressions remove", reason: KeyAccount.auditReason))
         for addresses in PeerMessage.parts(suppressions.map(\.address)) {
-            _ = try await available { try await list.remove(SuppressionsRequest(addresses.map { .init(address: $0) })) }
+            _ = try await withTransientErrors {
+                try await list.remove(SuppressionsRequest(addresses.map { .init(address: $0) }))
+            }
         }
     }
 
     // MARK: Events and unsubscribes
 
     func events(_ query: FeedQuery) async throws -> FeedPage {
-        try await available { try await services.feedPage(query, of: key.name) }
+        try await withTransientErrors { try await services.feedPage(query, of: key.name) }
     }
 
     func unsubscribes() async throws -> [UnsubscribedAddress] {
@@ -148,7 +150,7 @@ struct KeyAccount: Account, CampaignAPI {
         var all: [UnsubscribedAddress] = []
         var next: String? = key.name + "\t"
         while let after = next {
-            let page = try await available {
+            let page = try await withTransientErrors {
                 try await UnsubscribeService(services, for: caller(nil)).page(
                     user: key.name, after: after, limit: RequestLimits.listed)
             }
@@ -164,7 +166,7 @@ struct KeyAccount: Account, CampaignAPI {
 
     func remove(_ unsubscribes: [UnsubscribedAddress]) async throws {
         let entries = unsubscribes.map { UnsubscribesAnswer.Entry(address: $0.address, user: key.name, list: $0.list) }
-        _ = try await available {
+        _ = try await withTransientErrors {
             try await UnsubscribeService(services, for: caller("unsubscribes remove")).change(
                 UnsubscribesRequest(entries, dryRun: false, by: nil), isAdding: false)
         }
@@ -183,7 +185,7 @@ struct KeyAccount: Account, CampaignAPI {
     }
 
     /// Reports a failure of the history, the store or other nodes as temporary.
-    func available<Value>(_ work: () async throws -> Value) async throws -> Value {
+    func withTransientErrors<Value>(_ work: () async throws -> Value) async throws -> Value {
         do { return try await work() } catch let error as ServiceError { throw RequestError(.notNow, error.text) }
     }
 }

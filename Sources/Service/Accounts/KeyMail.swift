@@ -52,7 +52,7 @@ extension NodeServices {
             $0.user == user
         }
         // Hide the archive copy from the sender. The history needs no such filter, because it records that copy without a user.
-        let policy = process.presentConfiguration.recipients
+        let policy = process.currentConfiguration.recipients
         queued?.recipients.removeAll { policy.isArchive(Address(parsed: Array($0.address.utf8))) }
         var rows: [FindAnswer.Mail] = []
         do throws(ServiceError) {

@@ -10,7 +10,7 @@ extension KeyAccount {
 
     func templates() async throws -> [(name: String, created: WallTime)] {
         guard let store = await store else { return [] }
-        let all = try await available { try await store.all(of: nil).newest + store.all(of: key.name).newest }
+        let all = try await withTransientErrors { try await store.all(of: nil).newest + store.all(of: key.name).newest }
         return Dictionary(all.map { ($0.name, $0.at) }) { _, own in own }.sorted { $0.key < $1.key }.map {
             ($0.key, WallTime(rfc3339: $0.value) ?? WallTime(milliseconds: 0))
         }
@@ -18,20 +18,22 @@ extension KeyAccount {
 
     func template(_ name: String, version: String?) async throws -> TemplateContent? {
         guard let store = await store else { return nil }
-        if let content = try await available({ try await store.content(of: name, version: version, for: key.name) }) {
+        if let content = try await withTransientErrors({
+            try await store.content(of: name, version: version, for: key.name)
+        }) {
             return content
         }
         // While the store lags, report a temporary error: clients do not retry after "unknown template".
         guard await services.catchUp() else {
             throw RequestError(.notNow, "this node is still fetching templates from the others; try again")
         }
-        return try await available { try await store.content(of: name, version: version, for: key.name) }
+        return try await withTransientErrors { try await store.content(of: name, version: version, for: key.name) }
     }
 
     func saveTemplate(_ name: String, _ content: TemplateContent, isNew: Bool) async throws {
-        try await available { try await services.waitForStore() }
+        try await withTransientErrors { try await services.waitForStore() }
         let store = await store
-        let exists = try await available {
+        let exists = try await withTransientErrors {
             try await store?.versions(of: name, owner: key.name, limit: 1).isEmpty == false
         }
         if isNew, exists { throw RequestError(.alreadyExists, "Template \(name) already exists.") }

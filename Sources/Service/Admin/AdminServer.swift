@@ -27,13 +27,14 @@ package struct AdminServer: Sendable {
             var options = HTTPServer.Options()
             options.maximumBody = AdminServer.maximumLocalBody(configuration)
             let local = try HTTPServer(
-                unix, AdminAPI(features, scope: .local).guarded, options, clients: HTTPClients(listener: "admin.sock"))
+                unix, AdminAPI(features, scope: .local).withQuarantineFilter, options,
+                clients: HTTPClients(listener: "admin.sock"))
             self.local = local
             stops.append { await local.stop() }
             users.replace(by: try AdminServer.users(configuration))
             let remote = try ReloadableServer(
                 "admin.listen", on: configuration.admin.listen, try AdminServer.options(configuration),
-                AdminAPI(features, scope: .remote(users: users)).guarded)
+                AdminAPI(features, scope: .remote(users: users)).withQuarantineFilter)
             self.remote = remote
             stops.append { await remote.stop() }
             health = try ReloadableServer(

@@ -76,7 +76,7 @@ package struct Features: Sendable {
         guard let request = PeerMessage.decode(request: what) else {
             return PeerMessage.encode(.error(400, "malformed request from a peer"))
         }
-        return PeerMessage.encode(await AdminAPI(self, scope: .peer).guarded.answer(request))
+        return PeerMessage.encode(await AdminAPI(self, scope: .peer).withQuarantineFilter.answer(request))
     }
 }
 

@@ -50,7 +50,7 @@ package struct HealthAPI: HTTPService {
         let status = await features.status()
         let isDraining = status.state == .draining || status.state == .drained
         var text = isDraining ? "draining\n" : status.isReady ? "ready\n" : "not ready\n"
-        for problem in await AdminAPI.ownView(status, services.state.facts()).problems {
+        for problem in await AdminAPI.localStatus(status, services.state.facts()).problems {
             text += "\(problem.name)  \(problem.summary)\n"
             if let says = problem.says { text += "  it says \(says)\n" }
             text += "  effect  \(problem.effect)\n"
@@ -64,7 +64,7 @@ package struct HealthAPI: HTTPService {
         let (status, facts) = await (features.status(), services.state.facts())
         let clocks = await services.clockOffsets(status, facts)
         let text = Metrics.render(
-            status, facts, AdminAPI.ownView(status, facts, clocks: clocks), clocks: clocks,
+            status, facts, AdminAPI.localStatus(status, facts, clocks: clocks), clocks: clocks,
             requests: features.sending.requestCounts.all, events: await services.state.eventServices()?.log.counts)
         return HTTPResponse(contentType: "text/plain; version=0.0.4; charset=utf-8", body: Array(text.utf8))
     }

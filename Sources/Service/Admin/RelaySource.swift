@@ -67,7 +67,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
     package func perform(_ command: Command) async -> CommandAnswer { await self.command(command) }
 
     func rewrite(of subject: RouteSubject) async -> String? {
-        presentConfiguration.rewrites
+        currentConfiguration.rewrites
             .matching(
                 user: subject.facts.user, sender: subject.sender, client: subject.facts.client,
                 recipients: [subject.recipient])?.description
@@ -81,7 +81,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
     package func notes(on id: MessageID) async -> [MailNote.Addressed] { (try? await mail?.notes(on: id).get()) ?? [] }
 
     func sending(of domain: String) async -> SendingAnswer.Node? {
-        SendingAnswer.Node(presentConfiguration, domain: domain, keys: await keys(for: domain))
+        SendingAnswer.Node(currentConfiguration, domain: domain, keys: await keys(for: domain))
     }
 
     package func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
@@ -112,7 +112,7 @@ extension RelayHandle: NodeQueue, NodeOperations, RecordService, PeerTransport {
             let fields = event.fields.map { (key: $0.key.description, value: $0.value) }
             return EventsAnswer.Event(
                 sequence: event.sequence, time: event.time.rfc3339, node: event.node, name: event.name,
-                text: EventWords(event.name, fields).text)
+                text: EventDescription(event.name, fields).text)
         }
     }
 }

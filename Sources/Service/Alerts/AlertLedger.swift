@@ -8,8 +8,8 @@ package struct AlertLedger: Codable, Sendable {
     }
 
     private static let maximumOpen = 200
-    private static let perNotice = 20
-    private static let flapMemory = Duration.minutes(30)
+    private static let alertsPerNotice = 20
+    private static let flappingWindow = Duration.minutes(30)
 
     private var sent: [Alert.Key: Alert] = [:]
     /// This node's failed attempts since its last success.
@@ -25,9 +25,9 @@ package struct AlertLedger: Codable, Sendable {
     }
 
     /// Returns the new and resolved alerts to send next. The caller must `record` them once they are sent.
-    mutating func news(_ sightings: Sightings, onlyDegraded: Bool, at now: Now) -> [Alert] {
+    mutating func unsentAlerts(_ sightings: ObservedProblems, onlyDegraded: Bool, at now: Now) -> [Alert] {
         let time = now.wall.milliseconds
-        sent = sent.filter { $0.value.ended ?? time > time - AlertLedger.flapMemory.milliseconds }
+        sent = sent.filter { $0.value.ended ?? time > time - AlertLedger.flappingWindow.milliseconds }
         let open = open
         var news: [Alert] = []
         for var alert in sightings.due {
@@ -45,6 +45,6 @@ package struct AlertLedger: Codable, Sendable {
             news.append(alert)
         }
         for index in news.indices { news[index].version = max(time, (sent[news[index].key]?.version ?? 0) &+ 1) }
-        return Array(news.prefix(AlertLedger.perNotice))
+        return Array(news.prefix(AlertLedger.alertsPerNotice))
     }
 }

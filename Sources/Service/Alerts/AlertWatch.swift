@@ -48,7 +48,7 @@ package final class AlertWatch: Sendable {
 
     /// Returns when its task is cancelled.
     package func run(status: @Sendable () async -> StatusAnswer) async {
-        var sightings = Sightings(at: Clock.instant())
+        var sightings = ObservedProblems(at: Clock.instant())
         while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
             let channels = await services.stored(AlertChannel.self)
             let (me, others) = (
@@ -57,7 +57,7 @@ package final class AlertWatch: Sendable {
             let live = others.filter(\.status.isAlive)
             guard !channels.isEmpty, live.count(where: { $0.name < me }) < AlertWatch.watchers else {
                 states.withLock { $0 = [:] }
-                sightings = Sightings(at: Clock.instant())
+                sightings = ObservedProblems(at: Clock.instant())
                 continue
             }
             let status = await status()
@@ -84,7 +84,9 @@ package final class AlertWatch: Sendable {
         }
     }
 
-    private func review(_ channel: AlertChannel, _ sightings: Sightings, me: String, peers: [(String, AlertLedger)])
+    private func review(
+        _ channel: AlertChannel, _ sightings: ObservedProblems, me: String, peers: [(String, AlertLedger)]
+    )
         async
     {
         let (id, now) = (channel.endpoint.id, Clock.now())
@@ -106,7 +108,7 @@ package final class AlertWatch: Sendable {
             state.isFailing = peers.reduce(failures) { min($0, $1.1.failures) } > 1
             var news =
                 channel.format == .heartbeat
-                ? [] : state.ledger.news(sightings, onlyDegraded: channel.onlyDegraded, at: now)
+                ? [] : state.ledger.unsentAlerts(sightings, onlyDegraded: channel.onlyDegraded, at: now)
             let pause = news.isEmpty && failures == 0 ? AlertWatch.repeatInterval : .seconds(min(30, 2 * failures))
             guard isSender, !state.isSending, state.attempted.map({ now.instant - $0 >= pause }) ?? true else {
                 return nil

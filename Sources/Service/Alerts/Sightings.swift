@@ -2,9 +2,9 @@ internal import Node
 internal import Primitives
 
 /// The problems that one node has seen lately, and for how long.
-struct Sightings: Sendable {
+struct ObservedProblems: Sendable {
     /// The problems that are expected during a planned drain, restart or upgrade.
-    private static let ofMaintenance: Set<Problem.Kind?> = [
+    private static let maintenanceProblems: Set<Problem.Kind?> = [
         .noneMayFail, .noAnswer, .partition, .storeBehind, .versionSkew, .configurationSkew,
     ]
     private static let beginDelay = Duration.seconds(8)
@@ -27,16 +27,17 @@ struct Sightings: Sendable {
     mutating func observe(
         _ alerts: [Alert], folded: [Alert.Key] = [], planned: [String: Duration], silent: [String], at now: Instant
     ) {
-        seen = seen.filter { now - $0.value.last < Sightings.flappingEndDelay }
+        seen = seen.filter { now - $0.value.last < ObservedProblems.flappingEndDelay }
         if !planned.isEmpty { maintenanceEnd = now + .minutes(5) }
         (due, self.silent) = ([], Set(silent))
         for alert in alerts where seen[alert.key]?.last != now {
-            let first = seen[alert.key].flatMap { now - $0.last < Sightings.endDelay * 3 ? $0.first : nil } ?? now
+            let first =
+                seen[alert.key].flatMap { now - $0.last < ObservedProblems.endDelay * 3 ? $0.first : nil } ?? now
             seen[alert.key] = (first, now)
             let kind = Problem.Kind(rawValue: alert.key.name)
             var delay = kind == .nodeDown ? planned[alert.key.subject] : nil
-            if now < maintenanceEnd, Sightings.ofMaintenance.contains(kind) { delay = .minutes(15) }
-            if kind != .nodeDrained, now - first >= delay ?? Sightings.beginDelay { due.append(alert) }
+            if now < maintenanceEnd, ObservedProblems.maintenanceProblems.contains(kind) { delay = .minutes(15) }
+            if kind != .nodeDrained, now - first >= delay ?? ObservedProblems.beginDelay { due.append(alert) }
         }
         for key in folded where seen[key]?.last != now { seen[key] = (now, now) }
     }
@@ -45,6 +46,6 @@ struct Sightings: Sendable {
         // A problem is not resolved just because the nodes that reported it no longer respond.
         if !alert.nodes.isEmpty, silent.isSuperset(of: alert.nodes) { return false }
         return now - (seen[alert.key]?.last ?? start)
-            >= (alert.isFlapping ? Sightings.flappingEndDelay : Sightings.endDelay)
+            >= (alert.isFlapping ? ObservedProblems.flappingEndDelay : ObservedProblems.endDelay)
     }
 }

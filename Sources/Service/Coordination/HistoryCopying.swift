@@ -107,7 +107,7 @@ package struct HistoryCopying: Sendable {
 
     private mutating func takeNextStep(_ survey: HistorySurvey) -> Step? {
         if let day = uncomparedDays.popFirst() {
-            return .listSegments(day: day, nodes: [survey.me] + survey.peers(having: day))
+            return .listSegments(day: day, nodes: [survey.localNode] + survey.peers(having: day))
         }
         if var transfer = transfers.first {
             transfer.journals = Array(transfer.journals.prefix(HistoryCopying.segmentsPerPass))
@@ -124,7 +124,7 @@ package struct HistoryCopying: Sendable {
         }
         let areNotesDue = notes[day].map { now - $0.since > HistoryCopying.noteDelay } ?? true
         let plan = CopyPlan(
-            day: day, me: survey.me, inventories: inventories, copies: survey.copies,
+            day: day, me: survey.localNode, inventories: inventories, copies: survey.copies,
             earlierNotes: areNotesDue ? notes[day]?.counts ?? [:] : [:])
         if plan.notes.isEmpty {
             notes[day] = nil

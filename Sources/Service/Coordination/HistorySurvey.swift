@@ -11,7 +11,7 @@ package struct HistorySurvey: Sendable {
         var copies: Int
     }
 
-    let me: String
+    let localNode: String
     let overviews: [String: Overview]
     let hasAllNodes: Bool
     /// How many of the nodes in this round should hold each segment.
@@ -21,7 +21,7 @@ package struct HistorySurvey: Sendable {
     ///   - overviews: By node, including this one.
     ///   - absent: The number of known nodes without an overview.
     package init(me: String, overviews: [String: Overview], absent: Int, replicas: Int) {
-        self.me = me
+        self.localNode = me
         self.overviews = overviews
         hasAllNodes = absent == 0
         copies = CopyPlan.copies(replicas: replicas, responding: overviews.count, unknown: absent)
@@ -30,7 +30,8 @@ package struct HistorySurvey: Sendable {
     /// The days that any node has, newest first.
     func days(today: Int) -> [Int] {
         guard copies > 1 else { return [] }
-        return Set(overviews.values.flatMap(\.stamps.keys)).filter { $0 > today - MailHistory.sumsFor }.sorted(by: >)
+        return Set(overviews.values.flatMap(\.stamps.keys)).filter { $0 > today - MailHistory.totalsRetentionDays }
+            .sorted(by: >)
     }
 
     func state(of day: Int) -> DayState {
@@ -38,7 +39,7 @@ package struct HistorySurvey: Sendable {
     }
 
     func peers(having day: Int) -> [String] {
-        overviews.filter { $0.key != me && $0.value.stamps[day] != nil }.keys.sorted()
+        overviews.filter { $0.key != localNode && $0.value.stamps[day] != nil }.keys.sorted()
     }
 
     /// Whether a damaged file counts as replaced if this round finds nothing to copy.

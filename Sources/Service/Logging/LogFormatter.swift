@@ -57,7 +57,7 @@ struct LogFormatter: Sendable {
             text.add("age", thousandths: age.milliseconds)
             text.end()
         default:
-            let (event, fields) = note.described
+            let (event, fields) = note.nameAndFields
             text.begin(event, at: wall)
             if note.level > .info { text.add("level", "\(note.level)") }
             for field in fields { text.add(field.key, field.value) }

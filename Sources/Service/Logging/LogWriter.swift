@@ -34,7 +34,7 @@ package final class LogWriter: Sendable {
     /// Formatted text is flushed when it reaches this many bytes.
     private static let written = 256 << 10
     /// Microseconds to sleep after a batch, so that a burst of lines needs only one wake-up and one write.
-    private static let pause: UInt32 = 5000
+    private static let batchPauseMicroseconds: UInt32 = 5000
 
     private let settings: LogSettings
     private let inbox = Mailbox<Entry>(limit: LogWriter.limit)
@@ -65,7 +65,7 @@ package final class LogWriter: Sendable {
                     writing.since.withLock { $0 = nil }
                     text.clear()
                 }
-                usleep(LogWriter.pause)
+                usleep(LogWriter.batchPauseMicroseconds)
             }
         }
     }

@@ -27,7 +27,7 @@ extension Note {
         }
     }
 
-    package var described: (StaticString, [LogWriter.Field]) {
+    package var nameAndFields: (StaticString, [LogWriter.Field]) {
         switch self {
         case .accepted, .result, .done: ("mail", [])
         case .repeated(let first, let client): ("repeated", [.init("id", "\(first)"), .init("client", client)])
@@ -77,7 +77,10 @@ extension Note {
         case .ownershipLost(let journal, let epoch, let reason):
             (
                 "ownership-lost",
-                [.init("journal", journal.description), .init("epoch", "\(epoch)"), .init("reason", reason.words)]
+                [
+                    .init("journal", journal.description), .init("epoch", "\(epoch)"),
+                    .init("reason", reason.displayText),
+                ]
             )
         case .handedOver(let journal, let epoch):
             ("handed-over", [.init("journal", journal.description), .init("epoch", "\(epoch)")])
@@ -161,7 +164,7 @@ extension LogWriter.Field {
 }
 
 extension LossReason {
-    fileprivate var words: String {
+    fileprivate var displayText: String {
         switch self {
         case .leaseLapsed: "lease-lapsed"
         case .fenced(let epoch): "fenced-by-\(epoch)"

@@ -46,7 +46,7 @@ extension NodeServices {
         // A stalled disk must not block commands. On timeout, the local write finishes later and peers get the entry directly.
         let isConfirmed = Flag()
         await TaskPool.wait(atMost: .seconds(5)) { [audit] in
-            if await audit.add([entry], lists) == nil, await audit.confirm(within: PeerTimeout.glance) {
+            if await audit.add([entry], lists) == nil, await audit.confirm(within: PeerTimeout.quickQuery) {
                 isConfirmed.set()
             }
         }

@@ -41,7 +41,7 @@ package struct NodeFacts: Sendable {
     package var clientConnections = 0
     package var drain: DrainProgress?
     /// The certificates that this node uses.
-    package var certificates: [ShownCertificate] = []
+    package var certificates: [PresentedCertificate] = []
     package var handshakes = Handshakes()
     /// How far the node's cluster-agreed time is ahead of its system clock; nil if the two agree.
     package var clockCorrection: Duration?
@@ -53,8 +53,8 @@ extension NodeFacts {
         let configuration = relay.configuration
         self.init(
             name: configuration.node.name, cluster: configuration.cluster.name,
-            upFor: Clock.instant() - relay.began.instant)
-        let present = relay.presentConfiguration
+            upFor: Clock.instant() - relay.startedAt.instant)
+        let present = relay.currentConfiguration
         replicas = present.cluster.replicas
         disk = relay.directory.replica.disk
         zone = present.node.zone ?? ""

@@ -17,7 +17,7 @@ package protocol NodeProcess: Sendable {
     /// As it was when the process started.
     var configuration: Configuration { get }
     /// As it is after the last reload.
-    var presentConfiguration: Configuration { get }
+    var currentConfiguration: Configuration { get }
     var directory: DataDirectory { get }
     var log: LogWriter { get }
     var pipeline: Pipeline { get }

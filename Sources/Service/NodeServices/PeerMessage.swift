@@ -8,24 +8,24 @@ package import Primitives
 /// Encodes requests and responses of the admin API for the `Ask` and `Answer` messages between nodes: a line of JSON,
 /// then the body.
 package enum PeerMessage {
-    private struct Question: Codable {
+    private struct RequestHead: Codable {
         var method: String
         var path: String
         var query: [[String]]
     }
 
-    private struct Reply: Codable {
+    private struct ResponseHead: Codable {
         var status: Int
         var contentType: String
     }
 
     package static func encode(_ request: HTTPRequest) -> [UInt8] {
         let query = request.query.map { [$0.name, $0.value] }
-        return line(Question(method: request.method, path: request.path, query: query)) + request.body
+        return line(RequestHead(method: request.method, path: request.path, query: query)) + request.body
     }
 
     package static func decode(request bytes: [UInt8]) -> HTTPRequest? {
-        guard let (head, body) = split(bytes, as: Question.self) else { return nil }
+        guard let (head, body) = split(bytes, as: RequestHead.self) else { return nil }
         var request = HTTPRequest(method: head.method, path: head.path)
         request.query = head.query.compactMap { $0.count == 2 ? (name: $0[0], value: $0[1]) : nil }
         request.body = body
@@ -33,11 +33,11 @@ package enum PeerMessage {
     }
 
     package static func encode(_ response: HTTPResponse) -> [UInt8] {
-        line(Reply(status: response.status, contentType: response.contentType)) + response.body
+        line(ResponseHead(status: response.status, contentType: response.contentType)) + response.body
     }
 
     package static func decode(response bytes: [UInt8]) -> HTTPResponse? {
-        guard let (head, body) = split(bytes, as: Reply.self) else { return nil }
+        guard let (head, body) = split(bytes, as: ResponseHead.self) else { return nil }
         return HTTPResponse(status: head.status, contentType: head.contentType, body: body)
     }
 
@@ -61,7 +61,7 @@ package enum PeerMessage {
 /// Timeouts for requests to other nodes.
 package enum PeerTimeout {
     /// `status` responds within a second, even if nodes are down (`commands.md`, 'baton status').
-    package static let glance = Duration.milliseconds(700)
+    package static let quickQuery = Duration.milliseconds(700)
     package static let listing = Duration.seconds(5)
     /// A command waits for a majority to sync, and a bulk command for many syncs. This stays below the client's 30 s.
     package static let command = Duration.seconds(25)
@@ -70,14 +70,14 @@ package enum PeerTimeout {
 
 /// The other nodes' responses to one request.
 package struct PeerAnswers: Sendable {
-    package struct One: Sendable {
+    package struct NodeResponse: Sendable {
         package var node: String
         package var response: HTTPResponse
         /// The round-trip time.
-        package var took: Duration
+        package var roundTripTime: Duration
     }
 
-    package var answers: [One] = []
+    package var answers: [NodeResponse] = []
     /// The nodes that did not respond in time.
     package var silent: [String] = []
 
@@ -150,7 +150,7 @@ extension NodeServices {
             }
             for await (node, response, took) in group {
                 if let response {
-                    all.answers.append(.init(node: node, response: response, took: took))
+                    all.answers.append(.init(node: node, response: response, roundTripTime: took))
                 } else {
                     all.silent.append(node)
                 }

@@ -18,7 +18,7 @@ package enum RequestLimits {
     /// A page of the queue also ends once its messages have this many recipients.
     package static let listedRecipients = 50_000
     /// The most messages that one bulk action changes; the rest is reported as `remaining`.
-    package static let acted = 100_000
+    package static let messagesPerAction = 100_000
 
     package static func check(_ text: String?, _ field: String, atMost limit: Int) throws(ServiceError) {
         guard let count = text?.utf8.count, count > limit else { return }

@@ -122,7 +122,7 @@ package struct SenderLog: Sendable {
                 time: use.time)
         }
         let (rows, totals) = activity.takeRefusals()
-        guard let retention = services.process.presentConfiguration.history.retention else { return entries }
+        guard let retention = services.process.currentConfiguration.history.retention else { return entries }
         for (kind, refusals, lifetime) in [
             (Refusals.rows, rows, min(retention, .days(7))), (.totals, totals, .days(31)),
         ] {

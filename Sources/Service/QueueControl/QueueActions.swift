@@ -9,7 +9,7 @@ extension QueueService {
     /// The number of commands that run concurrently. Each waits for the disk, and concurrent commands share one sync.
     private static let inFlight = 64
     /// How long a cancelled message can be restored.
-    private static let restorable = Duration.hours(24)
+    private static let restorePeriod = Duration.hours(24)
 
     package func act(_ asked: ActionRequest, for caller: Caller) async throws(ServiceError) -> ActionAnswer {
         var asked = asked
@@ -23,8 +23,8 @@ extension QueueService {
         guard !ids.isEmpty || !(asked.filter ?? .init()).isEmpty || asked.all == true else {
             throw ServiceError("expected ids, a filter, or \"all\": true")
         }
-        guard ids.count <= RequestLimits.acted else {
-            throw ServiceError("ids: expected at most \(RequestLimits.acted) in one request", .tooLarge)
+        guard ids.count <= RequestLimits.messagesPerAction else {
+            throw ServiceError("ids: expected at most \(RequestLimits.messagesPerAction) in one request", .tooLarge)
         }
         if let empty = asked.filter?.query.items.first(where: {
             $0.value.isEmpty && ["to", "from", "messageId"].contains($0.name)
@@ -94,7 +94,7 @@ extension QueueService {
             (verb == .retry || verb == .release) && filter.ids.isEmpty && filter.state == nil
         (filter.unfinishedOnly, filter.withAllKept) = (filter.ids.isEmpty, verb == .cancel)
         let (messages, matched) = await find(
-            filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: RequestLimits.acted)
+            filter, isOnlyIDs: (asked.filter ?? .init()).isEmpty, limit: RequestLimits.messagesPerAction)
         let status = await services.state.status()
         let me = await services.state.facts().name
         let owners = Owners(status, me: me)
@@ -235,7 +235,7 @@ extension QueueService {
         let commands = messages.map { message in
             var command = Command(
                 verb, message.id, by: asked.by ?? "admin", reason: asked.reason ?? "", upstream: asked.upstream ?? "")
-            if verb == .cancel, asked.now != true { command.keptFor = Self.restorable }
+            if verb == .cancel, asked.now != true { command.keptFor = Self.restorePeriod }
             command.recipients = message.selected.map { Set($0) }
             return command
         }

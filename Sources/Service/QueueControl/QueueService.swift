@@ -5,13 +5,13 @@ package import Primitives
 
 /// Which node owns each journal, as this node sees it.
 struct Owners {
-    private let me: String
+    private let localNode: String
     /// The owner of each journal; the value is nil while a journal has no owner.
     private var owners: [JournalID: String?] = [:]
     private var firstHolder: [JournalID: String] = [:]
 
     init(_ status: NodeStatus, me: String) {
-        self.me = me
+        self.localNode = me
         let members = Membership(status, me: me)
         let alive = Set(members.others.filter(\.status.isAlive).map(\.name))
         for journal in status.journals {
@@ -26,12 +26,12 @@ struct Owners {
     }
 
     /// The node that owns the message's journal, or nil. If the journal has since been retired, this node counts as the owner.
-    func owner(of message: MessageStatus) -> String? { owners[message.journal] ?? me }
+    func owner(of message: MessageStatus) -> String? { owners[message.journal] ?? localNode }
 
     /// Whether this node counts the message in cluster totals: as its owner or, if it has none, as the first live holder by name.
     func countsHere(_ message: MessageStatus) -> Bool {
-        guard let owner = owner(of: message) else { return me <= firstHolder[message.journal] ?? me }
-        return owner == me
+        guard let owner = owner(of: message) else { return localNode <= firstHolder[message.journal] ?? localNode }
+        return owner == localNode
     }
 }
 
@@ -134,7 +134,7 @@ package struct QueueService: Sendable {
             throw ServiceError("by: expected one of \(names), got \(by)")
         }
         let filter = try given.queueFilter(ids: [])
-        let (messages, matched) = await services.queue.list(filter, limit: RequestLimits.acted)
+        let (messages, matched) = await services.queue.list(filter, limit: RequestLimits.messagesPerAction)
         let status = await services.state.status()
         let owners = Owners(status, me: await services.state.facts().name)
         let counted = messages.filter(owners.countsHere)

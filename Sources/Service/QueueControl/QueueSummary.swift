@@ -27,7 +27,7 @@ extension QueueSummaryAnswer {
             }
         }
         if key == .destination || key == .domain {
-            for destination in deferring { rows[destination.domain]?.state = destination.words }
+            for destination in deferring { rows[destination.domain]?.state = destination.displayText }
         }
         by = key.rawValue
         self.matched = matched
@@ -39,7 +39,7 @@ extension QueueSummaryAnswer {
 
 extension NodeStatus.DestinationStatus {
     /// The back-off state, as a table shows it.
-    var words: String {
+    var displayText: String {
         let now =
             switch state {
             case .closed: "deferred, \(parked) parked, next try in \((nextProbe ?? .zero).short)"

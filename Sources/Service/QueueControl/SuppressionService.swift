@@ -33,7 +33,7 @@ package struct SuppressionService: Service {
                 break
             }
             steps += 1
-            let found = try await source.scan(after: start, containing: filter.part, at: now)
+            let found = try await source.scan(after: start, containing: filter.requiredSubstring, at: now)
             cursor = found.next
             for record in found.records where scansAll || answer.next == nil {
                 guard let entry = Suppression(record), filter.matches(entry) else { continue }
@@ -172,7 +172,7 @@ package struct SuppressionFilter {
     package var ages: [Duration] = []
     private var patterns: [SearchPattern] = []
     /// A lower-case substring that every matching address contains, for a lookup in the store's index.
-    private(set) var part = ""
+    private(set) var requiredSubstring = ""
 
     package init(now: WallTime) { self.now = now }
 
@@ -181,7 +181,7 @@ package struct SuppressionFilter {
     package mutating func match(_ text: String) {
         patterns.append(SearchPattern(address: text))
         // Use the index only for ASCII text: an international domain has several spellings.
-        if text.utf8.allSatisfy({ $0 < 0x80 }), spellings(of: text).count == 1 { part = text.lowercased() }
+        if text.utf8.allSatisfy({ $0 < 0x80 }), spellings(of: text).count == 1 { requiredSubstring = text.lowercased() }
     }
 
     func matches(_ entry: Suppression) -> Bool {

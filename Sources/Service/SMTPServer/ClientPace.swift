@@ -6,15 +6,15 @@ internal import Primitives
 /// Only time spent waiting for the client counts, so a slow disk on the server cannot make the client time out.
 struct ClientPace {
     /// The timeout for a command, counted from the previous reply (§4.5.3.2.7).
-    static let command = Duration.minutes(5)
-    /// The timeout for each read of content (§4.5.3.2.5). A whole message may take this long plus `slowest` per byte.
-    static let block = Duration.minutes(3)
+    static let commandTimeout = Duration.minutes(5)
+    /// The timeout for each read of content (§4.5.3.2.5). A whole message may take this long plus `maximumTimePerByte` per byte.
+    static let blockTimeout = Duration.minutes(3)
     /// The longest average time per byte of content, which corresponds to a minimum rate of 500 bytes a second.
-    static let slowest = Duration.milliseconds(2)
+    static let maximumTimePerByte = Duration.milliseconds(2)
     /// How long after `maximumSessionAge` a transaction that began earlier may continue.
     static let transaction = Duration.hours(2)
-    /// Replaces `command` and `block` for an untrusted client when connection slots run short.
-    static let whenCrowded = Duration.seconds(10)
+    /// Replaces `commandTimeout` and `blockTimeout` for an untrusted client when connection slots run short.
+    static let crowdedTimeout = Duration.seconds(10)
 
     private enum Phase { case command, content }
 
@@ -36,7 +36,7 @@ struct ClientPace {
     /// Starts a wait, and returns its deadline.
     mutating func wait(from now: Instant) -> Instant {
         waitsSince = now
-        return now + rest(of: phase == .command ? ClientPace.command : ClientPace.block)
+        return now + remainder(of: phase == .command ? ClientPace.commandTimeout : ClientPace.blockTimeout)
     }
 
     mutating func recordBytes(_ count: Int, at now: Instant) {
@@ -45,15 +45,15 @@ struct ClientPace {
         waitsSince = nil
     }
 
-    /// Whether the client has exceeded the shorter timeout `whenCrowded`.
+    /// Whether the client has exceeded the shorter timeout `crowdedTimeout`.
     func isTooSlowForCrowd(at now: Instant) -> Bool {
         guard let waitsSince else { return false }
-        return now - waitsSince > rest(of: ClientPace.whenCrowded)
+        return now - waitsSince > remainder(of: ClientPace.crowdedTimeout)
     }
 
-    private func rest(of timeout: Duration) -> Duration {
+    private func remainder(of timeout: Duration) -> Duration {
         guard phase == .content else { return max(.zero, timeout - waited) }
-        let earned = ClientPace.slowest * bytes
+        let earned = ClientPace.maximumTimePerByte * bytes
         return min(timeout, max(.zero, timeout + earned - waited))
     }
 }

@@ -46,7 +46,7 @@ final class ClientReader: @unchecked Sendable {
         repeat {
             if connection.input.isEmpty { try await readContent(from: connection, until: end, pipeline) }
             let (consumed, isComplete) = connection.input.withUnreadBytes { bytes in
-                activity.run { feed(bytes.prefix(ArrivingMessage.slice), to: message) }
+                activity.run { feed(bytes.prefix(ArrivingMessage.maximumFeedSize), to: message) }
             }
             connection.input.consume(consumed)
             if isComplete { return true }

@@ -54,7 +54,7 @@ package struct ClientTLS: Sendable {
 package struct Handshakes: Hashable, Sendable {
     static let maximum = 1000
     static let timeout = Duration.seconds(60)
-    static let impatience = Duration.seconds(10)
+    static let shortTimeout = Duration.seconds(10)
 
     private(set) var count = 0
     package private(set) var failed: UInt64 = 0
@@ -71,7 +71,7 @@ package struct Handshakes: Hashable, Sendable {
             return nil
         }
         count += 1
-        return count > Handshakes.maximum / 2 ? Handshakes.impatience : Handshakes.timeout
+        return count > Handshakes.maximum / 2 ? Handshakes.shortTimeout : Handshakes.timeout
     }
 
     mutating func end(isDone: Bool) {

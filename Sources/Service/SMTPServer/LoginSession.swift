@@ -26,13 +26,14 @@ extension SMTPSession {
                 answer = said
             case .proved(let name, let last):
                 // A locked name gets the same reply for any password, so further guesses reveal nothing.
-                guard !logins.isLocked(name, at: guesser), let login = logins.login(name, with: exchange.alternative)
+                guard !logins.isLocked(name, at: bannableAddress),
+                    let login = logins.login(name, with: exchange.alternative)
                 else { return try await refuseLogin(name, logins) }
                 if !last.isEmpty, try await ask(last) == nil { return }
                 return try await acceptLogin(login)
             case .password(let password, let name):
                 switch await logins.check(password, of: name) {
-                case .welcome(let login): return try await acceptLogin(login)
+                case .accepted(let login): return try await acceptLogin(login)
                 case .wrong: return try await refuseLogin(name, logins, password: password)
                 case .busy: return try await perform(session.authenticationFailed(.tooManyLogins))
                 }
@@ -62,7 +63,7 @@ extension SMTPSession {
         guard let login = login.flatMap(server.logins.refreshed) else { return nil }
         self.login = login
         let (host, now) = (client.host, Clock.wall())
-        guard login.credential?.denial(of: host, at: now) == nil else { return nil }
+        guard login.credential?.denialReason(of: host, at: now) == nil else { return nil }
         server.pipeline.activity.recordUse(
             of: login.hash, by: login.name, expiry: login.credential?.expiry, from: host, at: now)
         loginCheck = (Clock.instant() + .seconds(1), server.logins.reloads)
@@ -71,7 +72,7 @@ extension SMTPSession {
 
     private func acceptLogin(_ login: Login) async throws {
         let (activity, now) = (server.pipeline.activity, Clock.wall())
-        if let credential = login.credential, let denial = credential.denial(of: client.host, at: now) {
+        if let credential = login.credential, let denial = credential.denialReason(of: client.host, at: now) {
             let reply = Reply(535, 5, 7, 8, "Login denied: \(denial.printableASCII)")
             if credential.identifiesSender(at: now) { recordRefusedLogin(of: login.name, reply) }
             return try await perform(session.authenticationFailed(reply))
@@ -84,7 +85,7 @@ extension SMTPSession {
                 as: AuthenticatedUser(name: user, maximumMessageSize: login.user.maximumMessageSize?.bytes)))
     }
 
-    private var guesser: IPAddress? { identity.trust == .balancer ? nil : client.address }
+    private var bannableAddress: IPAddress? { identity.trust == .balancer ? nil : client.address }
 
     /// - Parameter password: Nil with SCRAM, in which the client does not send its password.
     private func refuseLogin(_ name: String, _ logins: Logins, password: String? = nil) async throws {
@@ -95,8 +96,8 @@ extension SMTPSession {
             name == password && name.utf8.count >= 16 || logins.key(secret: name) != nil
             || mayBeKey && logins.logins(named: name).isEmpty
         let name = isSecret ? "(a key)" : name
-        let reply: Reply = password == nil && logins.isLocked(name, at: guesser) ? .nameLocked : .wrongPassword
-        let delay = logins.recordFailure(name, password: password, from: guesser)
+        let reply: Reply = password == nil && logins.isLocked(name, at: bannableAddress) ? .nameLocked : .wrongPassword
+        let delay = logins.recordFailure(name, password: password, from: bannableAddress)
         server.log.log("login-failed", .info, [.init("client", client.host), .init("user", name)])
         if server.pipeline.activity.knowsClient(client.host, user: name) { recordRefusedLogin(of: name, reply) }
         try await connection.loop.sleep(until: Clock.instant() + delay)

@@ -15,7 +15,7 @@ final class Logins {
     private static let banTime = Duration.hours(1)
 
     enum Verdict {
-        case welcome(Login)
+        case accepted(Login)
         /// An unknown user or a wrong password; the client does not learn which.
         case wrong
         case busy
@@ -39,7 +39,7 @@ final class Logins {
     private(set) var hasLimits = false
     private let secret: [UInt8]
     private var decoy: Decoy
-    private var proven = ProvenPasswords(key: randomBytes(32))
+    private var verifiedPasswords = ProvenPasswords(key: randomBytes(32))
     private var failures = FailedLogins()
     private var waiting = 0
 
@@ -58,7 +58,7 @@ final class Logins {
         let all = fileUsers.values + users.map(\.user)
         hasLimits = all.contains { !$0.limits.isEmpty }
         decoy = Decoy(secret: secret, iterations: Logins.usualIterations(of: all))
-        proven.removeAll()
+        verifiedPasswords.removeAll()
     }
 
     /// The logins with this name. A stored user overrides a user in the users file, and both override an API key.
@@ -102,10 +102,12 @@ final class Logins {
 
     func check(_ password: String, of name: String) async -> Verdict {
         // Providers prescribe different user names for a key, such as `apikey`, so any name is accepted.
-        if let key = key(secret: password) { return .welcome(key) }
+        if let key = key(secret: password) { return .accepted(key) }
         let (stored, candidates) = (stored(name), logins(named: name))
-        if let login = candidates.first(where: { proven.contains(password, of: $0.hash, stored: $0.user.password) }) {
-            return .welcome(login)
+        if let login = candidates.first(where: {
+            verifiedPasswords.contains(password, of: $0.hash, stored: $0.user.password)
+        }) {
+            return .accepted(login)
         }
         guard waiting < Logins.maximumWaiting else { return .busy }
         waiting += 1
@@ -113,8 +115,8 @@ final class Logins {
         waiting -= 1
         // The user's password may have changed while it was being checked.
         guard let login = login(name, with: match) else { return .wrong }
-        proven.add(password, of: login.hash, stored: login.user.password)
-        return .welcome(login)
+        verifiedPasswords.add(password, of: login.hash, stored: login.user.password)
+        return .accepted(login)
     }
 
     func login(_ name: String, with password: StoredPassword?) -> Login? {

@@ -30,17 +30,17 @@ package final class SMTPServer: @unchecked Sendable {
     package internal(set) var handshakes = Handshakes()
     let logins: Logins
     /// The number of connections that the file descriptor limit allows. More could leave no descriptor for a journal.
-    private var room: Int
+    private var descriptorBudget: Int
     /// Whether some addresses are bound but not listening yet. They refuse connections until the node first becomes ready, so that
     /// load balancers and clients use another node.
-    package private(set) var isToOpen = false
+    package private(set) var opensWhenReady = false
     package private(set) var refusals: [RefusalKey: UInt64] = [:]
-    private var places: [Place] = []
+    private var boundListeners: [BoundListener] = []
     /// Listeners that accept PROXY or XCLIENT, by configured address.
     private var proxied: [SocketAddress: Configuration.Listener]
     private(set) var sessions: [ObjectIdentifier: SMTPSession] = [:]
     /// Connections from balancers whose PROXY header has not been read yet.
-    private var arriving: [ObjectIdentifier: Connection] = [:]
+    private var awaitingProxyHeader: [ObjectIdentifier: Connection] = [:]
     private var evictionTimer: TimerToken?
     /// Rejected connections whose reply is still being sent.
     private var pendingRejections = 0
@@ -53,7 +53,7 @@ package final class SMTPServer: @unchecked Sendable {
     private static let proxyHeaderTimeout = Duration.seconds(5)
 
     /// One listening address. A reload changes its settings for later connections.
-    package final class Place {
+    package final class BoundListener {
         let configured: SocketAddress
         var settings: Configuration.Listener
         fileprivate(set) var listener: Listener
@@ -72,7 +72,7 @@ package final class SMTPServer: @unchecked Sendable {
         self.pipeline = pipeline
         self.pool = pool
         node = pipeline.node
-        self.room = room
+        self.descriptorBudget = room
         self.tls = tls
         proxied = pipeline.settings.proxied
         logins = Logins(secret: loginSecret, node: node, worker: loginWorker)
@@ -84,17 +84,17 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Binds the addresses that a new configuration adds, for `reload`. If one fails, none stays bound.
-    package func newPlaces(_ settings: Configuration.SMTP) throws(ListenError) -> [Place] {
+    package func bindNewListeners(_ settings: Configuration.SMTP) throws(ListenError) -> [BoundListener] {
         let wanted = SMTPServer.addresses(settings)
-        var new: [Place] = []
+        var new: [BoundListener] = []
         do throws(ListenError) {
-            for (address, listener) in wanted where !places.contains(where: { $0.configured == address }) {
-                let predecessors = places.filter { place in
+            for (address, listener) in wanted where !boundListeners.contains(where: { $0.configured == address }) {
+                let predecessors = boundListeners.filter { place in
                     place.listener.boundAddress.overlaps(address) && !wanted.contains { $0.address == place.configured }
                 }
                 let socket = try Listener(
                     address: address, on: pipeline.loop, listens: false, after: predecessors.map(\.listener))
-                new.append(Place(address, listener, socket))
+                new.append(BoundListener(address, listener, socket))
             }
         } catch {
             close(new)
@@ -103,10 +103,10 @@ package final class SMTPServer: @unchecked Sendable {
         return new
     }
 
-    /// Undoes `newPlaces`.
-    package func close(_ new: [Place]) {
+    /// Undoes `bindNewListeners`.
+    package func close(_ new: [BoundListener]) {
         for place in new { place.listener.close() }
-        for place in places { place.listener.sharePort(false) }
+        for place in boundListeners { place.listener.sharePort(false) }
     }
 
     private static func addresses(
@@ -118,18 +118,18 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Call it after the pipeline's reload. Open sessions keep the policy that they started with.
-    package func reload(tls: ClientTLS?, room: Int, new: [Place]) {
-        self.room = room
+    package func reload(tls: ClientTLS?, room: Int, new: [BoundListener]) {
+        self.descriptorBudget = room
         let wanted = SMTPServer.addresses(settings)
-        for place in places {
+        for place in boundListeners {
             if let same = wanted.first(where: { $0.address == place.configured }) {
                 place.settings = same.settings
             } else {
                 place.listener.close()
             }
         }
-        places = places.filter { place in wanted.contains { $0.address == place.configured } } + new
-        if isDraining { close(new) } else if !new.isEmpty { isToOpen = true }
+        boundListeners = boundListeners.filter { place in wanted.contains { $0.address == place.configured } } + new
+        if isDraining { close(new) } else if !new.isEmpty { opensWhenReady = true }
         self.tls = tls
         proxied = settings.proxied
     }
@@ -137,24 +137,24 @@ package final class SMTPServer: @unchecked Sendable {
     package var hasUserLimits: Bool { logins.hasLimits }
 
     /// The bound addresses, with the actual port where port 0 was configured.
-    package var boundAddresses: [SocketAddress] { places.map(\.listener.boundAddress) }
-    package var isAccepting: Bool { !isDraining && !isToOpen && !places.isEmpty }
-    package var connectionCount: Int { sessions.count + arriving.count }
-    var isReadingProxyHeaders: Bool { !arriving.isEmpty }
-    var maximumConnections: Int { min(settings.maximumConnections, room) }
+    package var boundAddresses: [SocketAddress] { boundListeners.map(\.listener.boundAddress) }
+    package var isAccepting: Bool { !isDraining && !opensWhenReady && !boundListeners.isEmpty }
+    package var connectionCount: Int { sessions.count + awaitingProxyHeader.count }
+    var isReadingProxyHeaders: Bool { !awaitingProxyHeader.isEmpty }
+    var maximumConnections: Int { min(settings.maximumConnections, descriptorBudget) }
 
     /// Binds an address; `open` starts listening on it.
     package func bind(to address: SocketAddress, _ settings: Configuration.Listener) throws(ListenError) {
         let listener = try Listener(address: address, on: pipeline.loop, listens: false)
-        places.append(Place(address, settings, listener))
+        boundListeners.append(BoundListener(address, settings, listener))
         // A node that starts drained listens only once it is resumed.
-        if isDraining { listener.close() } else { isToOpen = true }
+        if isDraining { listener.close() } else { opensWhenReady = true }
     }
 
     /// Starts listening and serving connections on every address that is not listening yet.
     package func open() throws(ListenError) {
-        isToOpen = false
-        for place in places where !place.listener.isListening {
+        opensWhenReady = false
+        for place in boundListeners where !place.listener.isListening {
             try place.listener.listen()
             pipeline.loop.spawnLocal {
                 await place.listener.serve { connection in await self.serve(connection, at: place) }
@@ -162,7 +162,7 @@ package final class SMTPServer: @unchecked Sendable {
         }
     }
 
-    private func serve(_ connection: Connection, at place: Place) async {
+    private func serve(_ connection: Connection, at place: BoundListener) async {
         guard let identity = await identity(of: connection, at: place) else { return }
         if let refusal = banReply(for: identity, at: place) ?? connectionLimitReply(for: identity) {
             return await reject(connection, identity.address, at: place, stage: "connect", refusal)
@@ -175,7 +175,7 @@ package final class SMTPServer: @unchecked Sendable {
         leave(session.identity)
     }
 
-    private func identity(_ address: SocketAddress, at place: Place) -> ClientIdentity {
+    private func identity(_ address: SocketAddress, at place: BoundListener) -> ClientIdentity {
         if proxied[place.configured]?.xclient.contains(address.address) == true {
             return ClientIdentity(address, .proxy)
         }
@@ -183,15 +183,15 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Identifies the client, from the peer address or a balancer's PROXY header; nil if the connection closed or was rejected.
-    private func identity(of connection: Connection, at place: Place) async -> ClientIdentity? {
+    private func identity(of connection: Connection, at place: BoundListener) async -> ClientIdentity? {
         let peer = connection.peer
         guard let address = peer.address,
             proxied[place.configured]?.proxyProtocol.contains(address) == true,
             // At the connection limit, do not wait for the PROXY header: the connection is refused under the balancer's address.
             connectionCount < maximumConnections
         else { return identity(peer, at: place) }
-        arriving[ObjectIdentifier(connection)] = connection
-        defer { arriving[ObjectIdentifier(connection)] = nil }
+        awaitingProxyHeader[ObjectIdentifier(connection)] = connection
+        defer { awaitingProxyHeader[ObjectIdentifier(connection)] = nil }
         switch await connection.readProxyHeader(deadline: Clock.instant() + SMTPServer.proxyHeaderTimeout) {
         case .client(let client):
             log.log("connected", .debug, [.init("client", client.description), .init("via", peer.description)])
@@ -205,7 +205,7 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     private func reject(
-        _ connection: Connection, _ client: SocketAddress, at place: Place, stage: StaticString, _ reply: Reply
+        _ connection: Connection, _ client: SocketAddress, at place: BoundListener, stage: StaticString, _ reply: Reply
     ) async {
         let rejection = Rejection(client: client.host, stage: stage, reply)
         logRejection(rejection, reply)
@@ -237,7 +237,7 @@ package final class SMTPServer: @unchecked Sendable {
     }
 
     /// Where a login is required, a banned client is rejected before the TLS handshake.
-    private func banReply(for identity: ClientIdentity, at place: Place) -> Reply? {
+    private func banReply(for identity: ClientIdentity, at place: BoundListener) -> Reply? {
         guard place.settings.authentication == .required, let address = identity.address.address else { return nil }
         return logins.banReply(for: address)
     }
@@ -266,14 +266,14 @@ package final class SMTPServer: @unchecked Sendable {
 
     /// Refuses new connections until `resume`.
     package func stopListening() {
-        isToOpen = false
-        for place in places { place.listener.close() }
+        opensWhenReady = false
+        for place in boundListeners { place.listener.close() }
     }
 
     /// Undoes `drain`. Throws, and stays drained, if another process has bound one of the addresses.
     package func resume() throws(ListenError) {
         guard isDraining else { return }
-        let closed = places.filter(\.listener.isClosed)
+        let closed = boundListeners.filter(\.listener.isClosed)
         var bound: [Listener] = []
         do throws(ListenError) {
             for place in closed {
@@ -285,12 +285,12 @@ package final class SMTPServer: @unchecked Sendable {
         }
         (drainStage, pipeline.isDraining) = (.serving, false)
         for (place, listener) in zip(closed, bound) { place.listener = listener }
-        isToOpen = !places.isEmpty
+        opensWhenReady = !boundListeners.isEmpty
     }
 
     package func closeAll() {
         for session in sessions.values { session.abort() }
-        for connection in arriving.values { connection.close() }
+        for connection in awaitingProxyHeader.values { connection.close() }
     }
 }
 

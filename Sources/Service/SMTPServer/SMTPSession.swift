@@ -35,7 +35,7 @@ final class SMTPSession {
     let reader = ClientReader()
     var quarantine: SessionQuarantine
     /// Resumes the session when the tarpit delay of a reply ends.
-    var pause: UnsafeContinuation<Void, Never>?
+    var tarpitContinuation: UnsafeContinuation<Void, Never>?
     /// The number of this transaction's recipients that are counted in `server.memory`.
     private var recipients = 0
     /// The suppression keys that the current RCPT needs from the store. The command stays in the input until `lookedUp` is set.
@@ -248,7 +248,7 @@ final class SMTPSession {
             keysToLookUp = []
             return
         }
-        if session.isIdle, let ending { try close(ending) }
+        if session.isIdle, let ending = closingReply { try close(closingReply) }
         isWaitingForCommand = true
         defer { isWaitingForCommand = false }
         do throws(ConnectionError) {
@@ -257,7 +257,7 @@ final class SMTPSession {
             guard error == .timedOut else { throw error }
         }
         if !connection.input.isEmpty { try refuseSlowness(at: "command") }
-        try close(session.isIdle ? ending ?? .silent : .silent)
+        try close(session.isIdle ? closingReply ?? .silent : .silent)
     }
 
     func refuseSlowness(at stage: StaticString) throws {
@@ -271,7 +271,7 @@ final class SMTPSession {
     }
 
     /// The reply that ends the session if no further transaction may begin; otherwise nil. An open transaction is completed first.
-    private var ending: Reply? {
+    private var closingReply: Reply? {
         if let expiry = expiry(after: maximumAge) { return expiry }
         if followsAcceptedMessage, server.drainStage >= .endingAfterMessages { return .shuttingDown }
         let limit =

@@ -32,13 +32,13 @@ extension SMTPSession {
         let delay = Tarpit.delay(errors: session.errors, longest: server.settings.tarpit)
         guard delay > .zero, connection.isOpen, server.drainStage != .closed else { return }
         let timer = connection.loop.timer(at: Clock.instant() + delay) { [weak self] in self?.endPause() }
-        await withUnsafeContinuation { pause = $0 }
+        await withUnsafeContinuation { tarpitContinuation = $0 }
         connection.loop.cancel(timer)
     }
 
     func endPause() {
-        let continuation = pause
-        pause = nil
+        let continuation = tarpitContinuation
+        tarpitContinuation = nil
         continuation?.resume()
     }
 }

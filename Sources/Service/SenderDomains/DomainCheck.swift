@@ -15,7 +15,7 @@ package struct DomainCheck {
     package private(set) var lines: [DomainAnswer.Line] = []
     /// Whether SPF passes, by upstream, and whether each key's signatures verify. What is unknown has no entry.
     var passesSPF: [String: Bool] = [:]
-    private var verifies: [SendingAnswer.Key: Bool] = [:]
+    private var isKeyVerified: [SendingAnswer.Key: Bool] = [:]
 
     package typealias FetchPolicy = (IPAddress) async -> Result<STSPolicy, STSPolicyFile.Failure>
 
@@ -127,7 +127,7 @@ package struct DomainCheck {
         do throws(DNSError) { answer = try await lookUp(key.record, .txt) } catch {
             return addUnknown("dkim", "\(error)")
         }
-        verifies[key] = false
+        isKeyVerified[key] = false
         switch KeyRecord(text: key.text).publication(among: answer.texts) {
         case .missing:
             let effect = isPending ? "Baton signs with it once it is" : "its signatures fail"
@@ -143,7 +143,7 @@ package struct DomainCheck {
             addFinding(
                 .warn, "dkim", "the key \(key.selector) is published, and signs as soon as a node finds it in the DNS")
         case .published:
-            verifies[key] = true
+            isKeyVerified[key] = true
             let type = TagList(key.text)["k"] ?? "rsa"
             addFinding(.pass, "dkim", "the key \(key.selector) (\(type)) is published and matches the signing key")
         }
@@ -170,7 +170,7 @@ package struct DomainCheck {
         func isAligned(_ other: String, _ tag: String) -> Bool {
             tags[tag] == "s" ? other == domain : other == organization || other.hasSuffix("." + organization)
         }
-        let keys = sending.nodes.flatMap(\.keys).filter { isAligned($0.domain, "adkim") }.map { verifies[$0] }
+        let keys = sending.nodes.flatMap(\.keys).filter { isAligned($0.domain, "adkim") }.map { isKeyVerified[$0] }
         let byDKIM: Bool? = keys.contains(true) ? true : keys.contains(nil) ? nil : false
         let found = "\(policy == "none" ? "p=none (monitoring only)" : "p=\(policy)") at _dmarc.\(place)"
         let outcomes = Dictionary(grouping: upstreams) { upstream in

@@ -6,8 +6,8 @@ internal import Primitives
 /// node.
 extension DomainCheck {
     /// A sending host, and the SPF term that would allow it.
-    private struct Need {
-        var who: String
+    private struct SPFRequirement {
+        var sendingHost: String
         var term: String
         /// Samples of its addresses.
         var addresses: [IPAddress]
@@ -26,12 +26,12 @@ extension DomainCheck {
             return addUnknown("spf", "\(error)")
         }
         var policy = SenderPolicy(lookUp)
-        var missing: [Need] = []
+        var missing: [SPFRequirement] = []
         var allowed: [String] = []
         var lookups = 0
         for upstream in upstreams {
             let needs = await needs(of: upstream)
-            var refused: [Need] = []
+            var refused: [SPFRequirement] = []
             for need in needs {
                 var passes = true
                 for address in need.addresses where passes {
@@ -45,10 +45,16 @@ extension DomainCheck {
                     }
                     passes = verdict.result == .pass
                 }
-                if !passes { refused.append(need) } else if !allowed.contains(need.who) { allowed.append(need.who) }
+                if !passes {
+                    refused.append(need)
+                } else if !allowed.contains(need.sendingHost) {
+                    allowed.append(need.sendingHost)
+                }
             }
             if !needs.isEmpty, !refused.contains(where: \.isGuess) { passesSPF[upstream.name] = refused.isEmpty }
-            missing += refused.filter { need in !missing.contains { $0.who == need.who && $0.term == need.term } }
+            missing += refused.filter { need in
+                !missing.contains { $0.sendingHost == need.sendingHost && $0.term == need.term }
+            }
         }
         if let everybody = IPAddress("192.0.2.1"), await policy.check(everybody, for: sender).result == .pass {
             addFinding(
@@ -56,7 +62,7 @@ extension DomainCheck {
         }
         if !missing.isEmpty {
             let record = ZoneRecord(name: sender, value: SPFText.adding(missing.map(\.term), to: records.first))
-            let text = "\(sender) does not authorize \(missing.map(\.who).listed())"
+            let text = "\(sender) does not authorize \(missing.map(\.sendingHost).listed())"
             if missing.allSatisfy(\.isGuess) {
                 addUnknown(
                     "spf", "\(text), but mail may leave it from other addresses: set spf for the upstream, or publish:",
@@ -77,23 +83,23 @@ extension DomainCheck {
         }
     }
 
-    private mutating func needs(of upstream: SendingAnswer.Upstream) async -> [Need] {
+    private mutating func needs(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
         if upstream.addresses.isEmpty { return sending.nodes.flatMap { ownNeeds(of: $0) } }
         if upstream.spfTerms.isEmpty { return await guessedNeeds(of: upstream) }
-        var needs: [Need] = []
+        var needs: [SPFRequirement] = []
         for term in upstream.spfTerms {
             let addresses = await samples(of: term)
             if addresses.isEmpty {
                 addUnknown("spf", "\(upstream.name): \(term) resolves to no address")
             } else {
-                needs.append(Need(who: upstream.name, term: term, addresses: addresses))
+                needs.append(SPFRequirement(sendingHost: upstream.name, term: term, addresses: addresses))
             }
         }
         return needs
     }
 
     /// The SPF terms that a node needs in order to deliver directly to MX hosts.
-    private mutating func ownNeeds(of node: SendingAnswer.Node) -> [Need] {
+    private mutating func ownNeeds(of node: SendingAnswer.Node) -> [SPFRequirement] {
         let addresses = node.addresses.compactMap { IPAddress($0) }
         let visible = addresses.filter { !$0.isPrivate }
         if visible.isEmpty {
@@ -102,11 +108,13 @@ extension DomainCheck {
                 "\(node.name) connects from \(addresses.first.map { "\($0)" } ?? "an unknown address"), which is not "
                     + "public: set its node.publicAddresses to the addresses that receivers see")
         }
-        return visible.map { Need(who: "\(node.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0]) }
+        return visible.map {
+            SPFRequirement(sendingHost: "\(node.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0])
+        }
     }
 
     /// The SPF terms for a relay host of an unknown provider, assuming that it sends from the addresses that it listens on.
-    private mutating func guessedNeeds(of upstream: SendingAnswer.Upstream) async -> [Need] {
+    private mutating func guessedNeeds(of upstream: SendingAnswer.Upstream) async -> [SPFRequirement] {
         var addresses: [IPAddress] = []
         for host in upstream.hosts {
             if let address = IPAddress(host) {
@@ -124,7 +132,8 @@ extension DomainCheck {
             return []
         }
         return visible.map {
-            Need(who: "\(upstream.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0], isGuess: true)
+            SPFRequirement(
+                sendingHost: "\(upstream.name) (\($0))", term: SPFText.term(for: $0), addresses: [$0], isGuess: true)
         }
     }
 

@@ -140,7 +140,8 @@ package struct BulkSender: Sendable {
 
     private func compose(_ recipient: Recipient, as id: MessageID) throws(RequestError) -> Batch.Composed {
         let call = try mail.call(to: recipient.address, recipient.values, maximumSize: maximumSize)
-        let order = try MailSender.Order(call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
+        let order = try MailSender.SendRequest(
+            call, key, client: BulkSender.client, at: id.ulid.time, tracking: tracking)
         var copy = MessageCopy.all(of: order, identity: nil)[0]
         // A broadcast is not checked for loops.
         copy.mail.requestPart = nil

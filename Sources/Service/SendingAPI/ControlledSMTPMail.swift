@@ -29,7 +29,7 @@ struct ControlledSMTPMail: ControlHeaderHandler {
         }.value
     }
 
-    private func order(for mail: ControlledMail) async throws(RequestError) -> MailSender.Order {
+    private func order(for mail: ControlledMail) async throws(RequestError) -> MailSender.SendRequest {
         let (user, envelope) = (mail.user, mail.envelope)
         var key = SendingKey(
             name: user?.name ?? "", secret: "", accessKeyID: nil, senders: user?.senders ?? ["*"], by: "",
@@ -41,7 +41,7 @@ struct ControlledSMTPMail: ControlHeaderHandler {
                 let call = try MailCall(
                     smtp: mail.content, from: envelope.reversePath, to: envelope.recipients,
                     obeysProviderHeaders: user?.obeysProviderHeaders == true, maximumMessageSize: mail.maximumSize)
-                return try MailSender.Order(call, key, client: mail.client, at: Clock.wall(), tracking: tracking)
+                return try MailSender.SendRequest(call, key, client: mail.client, at: Clock.wall(), tracking: tracking)
             }
         }.get()
         order.trace = mail.trace

@@ -15,7 +15,7 @@ struct MailSender: Sendable {
     typealias Results = [Result<AcceptedMail, RequestError>]
 
     /// An authenticated, parsed request.
-    struct Order: Sendable {
+    struct SendRequest: Sendable {
         let call: MailCall
         let key: SendingKey
         let client: String
@@ -77,7 +77,7 @@ struct MailSender: Sendable {
     let inFlight = InFlightIdempotencyKeys()
 
     /// Submits the request's messages. Throws only if the request fails as a whole.
-    func send(_ order: Order) async throws(RequestError) -> Outcome {
+    func send(_ order: SendRequest) async throws(RequestError) -> Outcome {
         for warning in order.call.warnings {
             pipeline.log.log("request-warning", .warning, [.init("user", order.key.name), .init("reason", warning)])
         }
@@ -101,7 +101,7 @@ struct MailSender: Sendable {
         await pipeline.reportLostResponse(for: outcome.queued)
     }
 
-    private func submit(_ order: Order, key: String, digest: String) async throws(RequestError) -> Results {
+    private func submit(_ order: SendRequest, key: String, digest: String) async throws(RequestError) -> Results {
         let name = hexadecimal(SHA256.hash(Array("\(order.key.name)\n\(key)".utf8)))
         switch await inFlight.begin(name, digest) {
         case .conflict: throw MailSender.conflict
@@ -125,7 +125,7 @@ struct MailSender: Sendable {
     ///   - name: The hash of the API key's name and the idempotency key.
     ///   - digest: The hash of the request's content.
     ///   - known: A response that a peer has stored under the name.
-    private func submitOnce(_ order: Order, name: String, digest: String, _ known: StoredResponse?)
+    private func submitOnce(_ order: SendRequest, name: String, digest: String, _ known: StoredResponse?)
         async throws(RequestError) -> Results
     {
         if let entry = await cluster.findEntry(name) ?? known {
@@ -152,7 +152,7 @@ struct MailSender: Sendable {
     ///
     /// The digest covers neither the route nor a batch's invalid entries, and cannot change between versions. So the earlier
     /// request may have had other entries, or may have been a batch although this request is all-or-nothing.
-    private func replay(_ results: Results, to order: Order) throws(RequestError) -> Results {
+    private func replay(_ results: Results, to order: SendRequest) throws(RequestError) -> Results {
         // Over SMTP, the content is not compared.
         guard order.envelope == nil else { return results }
         guard results.count == order.call.messages.count else { throw MailSender.conflict }
@@ -175,7 +175,7 @@ struct MailSender: Sendable {
     }
 
     /// - Parameter identity: The key by which the journals deduplicate each message; nil to use only its content.
-    private func submit(_ order: Order, identity: String?) async throws(RequestError) -> Outcome {
+    private func submit(_ order: SendRequest, identity: String?) async throws(RequestError) -> Outcome {
         let call = order.call
         var failures = call.messages.map(\.failure)
         var copies = try await admit(MessageCopy.all(of: order, identity: identity), of: order, &failures)
@@ -218,7 +218,7 @@ struct MailSender: Sendable {
 
     /// Checks all-or-nothing groups of copies and counts them against the quota. A single message is checked on submission.
     private func admit(
-        _ copies: [MessageCopy], of order: Order, _ failures: inout [RequestError?]
+        _ copies: [MessageCopy], of order: SendRequest, _ failures: inout [RequestError?]
     ) async throws(RequestError) -> [MessageCopy] {
         guard copies.count > 1 else { return copies }
         var copies = copies
@@ -249,7 +249,7 @@ struct MailSender: Sendable {
     }
 
     /// Submits the copies concurrently, and returns the results in the same order.
-    private func submit(_ copies: [MessageCopy], of order: Order) async -> Results {
+    private func submit(_ copies: [MessageCopy], of order: SendRequest) async -> Results {
         if copies.count <= 1 { return copies.isEmpty ? [] : [await submit(copies[0], of: order)] }
         var results: Results = copies.map { _ in .failure(RequestError(.notNow, "the message was not submitted")) }
         await withTaskGroup(of: (Int, Results.Element).self) { [concurrency = order.concurrency] group in
@@ -262,7 +262,7 @@ struct MailSender: Sendable {
         return results
     }
 
-    private func submit(_ copy: MessageCopy, of order: Order) async -> Results.Element {
+    private func submit(_ copy: MessageCopy, of order: SendRequest) async -> Results.Element {
         do throws(RequestError) {
             var mail = copy.mail
             guard !copy.request.isTest else {

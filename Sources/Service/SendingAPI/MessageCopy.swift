@@ -35,7 +35,7 @@ struct MessageCopy: Sendable {
     private var messageID: String?
 
     /// Returns the copies of all valid entries, in order.
-    static func all(of order: MailSender.Order, identity: String?) -> [MessageCopy] {
+    static func all(of order: MailSender.SendRequest, identity: String?) -> [MessageCopy] {
         lazy var attempt = identity ?? String(UInt64.random(in: 0 ... .max))
         lazy var part = RequestPart(of: .random(in: 0 ... .max))
         let isBulk = order.call.recipients >= BulkFields.leastRecipients
@@ -79,7 +79,7 @@ struct MessageCopy: Sendable {
 
     private init(
         _ request: MailRequest, at entry: Int, to recipients: [Address], _ options: EnvelopeOptions?,
-        of order: MailSender.Order, identity: String?
+        of order: MailSender.SendRequest, identity: String?
     ) {
         (self.entry, self.request) = (entry, request)
         var envelope = Envelope(reversePath: request.sender, recipients: recipients, body: .eightBit)

@@ -115,7 +115,7 @@ struct SendingAPI: HTTPService {
     }
 
     private func admit(_ request: MailAPIRequest, _ key: SendingKey) throws(RequestError) {
-        if let denial = key.denial(of: request.client, at: request.time) { throw RequestError(.wrongKey, denial) }
+        if let denial = key.denialReason(of: request.client, at: request.time) { throw RequestError(.wrongKey, denial) }
         guard !key.senders.isEmpty else { return }
         sender.pipeline.activity.recordUse(
             of: key.hash, by: key.name, expiry: key.expiry, from: request.client, at: request.time)
@@ -157,21 +157,21 @@ struct SendingAPI: HTTPService {
     private func parse(
         _ request: MailAPIRequest, as api: any MailAPI, _ credentials: Credentials, _ key: SendingKey, socket: Int32?,
         _ isVerified: Flag
-    ) async throws(RequestError) -> MailSender.Order {
+    ) async throws(RequestError) -> MailSender.SendRequest {
         try TestFlag.rejectInQuery(of: request)
         let encoding = request.header("Content-Encoding")?.lowercased() ?? ""
         guard ["gzip", "identity", ""].contains(encoding) else {
             throw RequestError(.malformed, "Content-Encoding", "expected gzip or none, got \"\(encoding)\"")
         }
         let tracking = await sender.pipeline.trackingContext()
-        let parse: @Sendable (TemplateLibrary?) -> Result<MailSender.Order, RequestError> = { templates in
+        let parse: @Sendable (TemplateLibrary?) -> Result<MailSender.SendRequest, RequestError> = { templates in
             Result { () throws(RequestError) in
                 var request = request
                 request.templates = templates
                 try credentials.verify(request, key)
                 isVerified.value.store(true, ordering: .relaxed)
                 try admit(request, key)
-                var order = try MailSender.Order(
+                var order = try MailSender.SendRequest(
                     api.read(request), key, client: request.client, at: request.time, tracking: tracking)
                 order.socket = socket
                 order.idempotencyKey = try request.repeatKey(credentials)

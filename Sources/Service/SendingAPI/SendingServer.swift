@@ -24,7 +24,7 @@ package final class SendingServer: Sendable {
                 sending: SendingAPI(
                     sender: sender, keys: keys, maximumMessageSize: maximumMessageSize),
                 cluster: cluster
-            ).guarded)
+            ).withQuarantineFilter)
     }
 
     /// Rereads the certificate and binds a changed address.

@@ -9,7 +9,7 @@ struct SendingService: HTTPService {
     let cluster: any SendingCluster
 
     /// This service with a quarantine guard, which identifies clients by API key, because a retry may come from another host.
-    var guarded: some HTTPService {
+    var withQuarantineFilter: some HTTPService {
         QuarantineGuard(self, sending.sender.pipeline.quarantine, stage: "api") { request in
             // Without a valid key the request is rejected anyway.
             (try? sending.key(Credentials(MailAPIRequest(request))))?.name ?? request.client

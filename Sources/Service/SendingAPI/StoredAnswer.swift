@@ -5,7 +5,7 @@ internal import Primitives
 /// The results of a request with an idempotency key, in the form that `StoredResponse` stores. Recipients are omitted, because a
 /// retry supplies the same ones.
 enum StoredAnswer {
-    private struct One: Codable {
+    private struct MessageResult: Codable {
         var taken: AcceptedMail?
         var error: RequestError?
     }
@@ -14,10 +14,10 @@ enum StoredAnswer {
         let all = results.map { result in
             switch result {
             case .success(let mail):
-                One(
+                MessageResult(
                     taken: AcceptedMail(
                         id: mail.id, messageID: mail.messageID, to: "", suppressed: mail.suppressed ?? []))
-            case .failure(let error): One(error: error)
+            case .failure(let error): MessageResult(error: error)
             }
         }
         // Encoding cannot fail, because the values are only strings and numbers.
@@ -53,7 +53,9 @@ enum StoredAnswer {
 
     /// Decodes a stored response. Returns nil if this version cannot read it.
     static func results(_ text: String) -> [Result<AcceptedMail, RequestError>]? {
-        guard let all = try? JSONDecoder().decode([One].self, from: Data(text.utf8)), !all.isEmpty else { return nil }
+        guard let all = try? JSONDecoder().decode([MessageResult].self, from: Data(text.utf8)), !all.isEmpty else {
+            return nil
+        }
         return all.map { one in
             one.taken.map { .success($0) }
                 ?? .failure(one.error ?? RequestError(.refusedContent, "the message was rejected"))

@@ -2,7 +2,7 @@ internal import SQLiteDatabase
 
 /// Reads the intact entries of a damaged store file. On a single node, that file is the only copy.
 struct Salvage {
-    private static let rowsAtOnce: Int64 = 500
+    private static let rowsPerStep: Int64 = 500
     /// An upper bound on real log positions. Skipping over damage stops at this position.
     private static let lastPosition: Int64 = 1 << 48
 
@@ -10,7 +10,7 @@ struct Salvage {
     private var database: Database?
     private var position: Int64 = 0
     /// How far to jump if nothing can be read at `position`; doubles until the damage has been passed.
-    private var jump: Int64 = 1
+    private var skipDistance: Int64 = 1
 
     init(_ path: String) { self.path = path }
 
@@ -23,7 +23,7 @@ struct Salvage {
             if database == nil { database = try Database(path, .read) }
             try database?.run(
                 "SELECT \(StoreFile.columns), position FROM entries WHERE position > ? ORDER BY position LIMIT ?",
-                [.integer(position), .integer(Salvage.rowsAtOnce)]
+                [.integer(position), .integer(Salvage.rowsPerStep)]
             ) { row in
                 rows += 1
                 guard let entry = StoreEntry(row) else { return }
@@ -34,7 +34,7 @@ struct Salvage {
         } catch {
             guard error.isDamaged else { throw error }
         }
-        (position, jump) = last > position ? (last, 1) : (position + jump, jump * 2)
+        (position, skipDistance) = last > position ? (last, 1) : (position + skipDistance, skipDistance * 2)
         return entries
     }
 }

@@ -68,7 +68,7 @@ package final class Store: @unchecked Sendable {
     private var waiters: [Waiter] = []
     private var salvage: Salvage?
     private var nextReview = Instant(nanoseconds: .min)
-    private var lastComplaint = ""
+    private var lastReportedFailure = ""
     private let oldestChange = Mutex<WallTime?>(nil)
 
     /// - Parameter peers: The names of the other known nodes, alive or not.
@@ -313,7 +313,7 @@ package final class Store: @unchecked Sendable {
     }
 
     private func open() throws(DatabaseError) -> StoreReplica {
-        try onFiles { () throws(FileError) in try makeDirectory(directory) }
+        try mappingFileErrors { () throws(FileError) in try makeDirectory(directory) }
         let session = Int64(truncatingIfNeeded: randomBits()) | 1
         var replica = StoreReplica(
             try StoreFile(directory + "/" + Store.fileName, overwrites: overwrites), session: session)
@@ -343,7 +343,7 @@ package final class Store: @unchecked Sendable {
     private func review(_ replica: StoreReplica, at now: Now) throws(DatabaseError) {
         nextReview = now.instant + .minutes(1)
         let counts = try replica.file.counts(at: now.wall)
-        let paths = try onFiles { () throws(FileError) in try directoryEntries(directory) }
+        let paths = try mappingFileErrors { () throws(FileError) in try directoryEntries(directory) }
             .sorted().map { directory + "/" + $0 }
         let damaged = paths.filter { $0.hasSuffix(".salvage") || $0.hasSuffix(".damaged") }
         published.withLock { ($0.counts, $0.damaged) = (counts, damaged) }
@@ -353,12 +353,12 @@ package final class Store: @unchecked Sendable {
     }
 
     private func reportFailure(_ text: String) {
-        guard text != lastComplaint else { return }
-        lastComplaint = text
+        guard text != lastReportedFailure else { return }
+        lastReportedFailure = text
         environment.failed(text)
     }
 
-    private func onFiles<Value>(_ work: () throws(FileError) -> Value) throws(DatabaseError) -> Value {
+    private func mappingFileErrors<Value>(_ work: () throws(FileError) -> Value) throws(DatabaseError) -> Value {
         do { return try work() } catch { throw .invalid(error.description) }
     }
 

@@ -13,9 +13,9 @@ internal import Synchronization
 /// The steps after receiving start only when the message is complete. The caller must always call `release`, even after an error.
 package final class ArrivingMessage {
     /// The most bytes to pass to `feed` at once, so that pieces stay below the size limit of a journal frame.
-    package static let slice = 64 << 10
+    package static let maximumFeedSize = 64 << 10
     /// Larger messages go to the spool while they arrive.
-    static let spoolThreshold = Node.inlineLimit - slice
+    static let spoolThreshold = Node.inlineLimit - maximumFeedSize
     /// How many bytes of an incoming bounce or complaint are kept. Its machine-readable part precedes the returned message.
     static let reportLimit = 1 << 20
 
@@ -89,8 +89,8 @@ package final class ArrivingMessage {
 
     /// Receives part of a message that is not dot-stuffed. Call `endChunks` after the last part.
     func receive(_ bytes: [UInt8]) async {
-        for start in stride(from: 0, to: bytes.count, by: ArrivingMessage.slice) {
-            bytes[start...].prefix(ArrivingMessage.slice).withUnsafeBytes { feed(chunk: $0) }
+        for start in stride(from: 0, to: bytes.count, by: ArrivingMessage.maximumFeedSize) {
+            bytes[start...].prefix(ArrivingMessage.maximumFeedSize).withUnsafeBytes { feed(chunk: $0) }
             await makeRoom()
         }
     }

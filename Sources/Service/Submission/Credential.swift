@@ -56,7 +56,7 @@ extension Credential {
     }
 
     /// Why a client that has the secret may not use it; nil if it may.
-    package func denial(of client: String, at now: WallTime) -> String? {
+    package func denialReason(of client: String, at now: WallTime) -> String? {
         guard terms != nil else { return nil }
         if let expiry, expiry <= now { return "this secret of the \(Self.kind) \(name) expired at \(expiry.rfc3339)" }
         guard terms?.networks?.compactMap(AddressRange.init).contains(IPAddress(client: client)) == false else {

@@ -239,7 +239,7 @@ extension Pipeline {
         while !piece.isEmpty {
             await message.receive(piece)
             // A short first piece is the whole message.
-            piece = first.count < ArrivingMessage.slice ? [] : await composer.run(mail.next) ?? []
+            piece = first.count < ArrivingMessage.maximumFeedSize ? [] : await composer.run(mail.next) ?? []
         }
         message.endChunks()
         do throws(ArrivingMessage.Refusal) {

@@ -11,7 +11,7 @@ package final class Signer {
     package var keys = DomainKeys()
     /// The signing threads, one per core. They start when the first message is signed.
     private var threads: [WorkThread] = []
-    private var turn = 0
+    private var nextThreadIndex = 0
     private let log: LogWriter
 
     init(log: LogWriter) { self.log = log }
@@ -22,8 +22,8 @@ package final class Signer {
     /// Prepends the signatures to a message's prefix. Returns the prefix unchanged if the author's domain has no key.
     func signed(_ prefix: [UInt8], _ digest: MessageDigest, _ id: MessageID, at time: WallTime) async -> [UInt8] {
         if threads.isEmpty { threads = (0..<processorCount).map { _ in WorkThread("signer") } }
-        turn = (turn + 1) % threads.count
-        return await threads[turn].run { [log] in
+        nextThreadIndex = (nextThreadIndex + 1) % threads.count
+        return await threads[nextThreadIndex].run { [log] in
             switch digest.end(behind: prefix) {
             case .signable(let message): return message.signatures(at: time) + prefix
             case .unsignable(let reason):

@@ -187,5 +187,5 @@ struct ClusterTextTests {
     }
 
     @Test("short spans", arguments: [(0.4, "0s"), (8.2, "8s"), (60, "1m"), (7200, "2h"), (200_000, "2d")])
-    func spans(_ seconds: Double, _ text: String) { #expect(brief(seconds) == text) }
+    func spans(_ seconds: Double, _ text: String) { #expect(briefDuration(seconds) == text) }
 }

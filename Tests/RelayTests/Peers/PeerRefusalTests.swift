@@ -383,7 +383,7 @@ struct PeerRefusalTests {
     @Test("connections that say nothing make room for those that do")
     func halfOpen() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.ungreeted = 4 }
+            let a = try TestPeers("a", on: loop) { $0.limits.maximumUngreeted = 4 }
             var silent: [Connection] = []
             for _ in 0..<10 { silent.append(try await .connect(to: a.target, on: loop, deadline: soon())) }
             try await until("all are accepted") { a.peers.ungreetedCount == 4 }

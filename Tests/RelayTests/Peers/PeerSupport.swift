@@ -64,7 +64,7 @@ final class TestPeers {
 
     func meets(_ other: TestPeers) -> Bool {
         let status = status(of: other)
-        return status?.isReached == true && status?.isHeard == true
+        return status?.hasOutgoingConnection == true && status?.hasIncomingConnection == true
     }
 
     /// The lines that are worth a person's attention.

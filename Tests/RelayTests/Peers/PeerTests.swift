@@ -63,7 +63,7 @@ struct PeerTests {
             let alias = HostPort(host: "localhost", port: a.target.port ?? 0)
             // Both at once, and neither knows yet whom it will meet: which one stays is a matter of chance.
             b.peers.dial(alias, of: nil)
-            try await until("both have answered") { b.peers.links.values.allSatisfy { $0.met == a.id } }
+            try await until("both have answered") { b.peers.links.values.allSatisfy { $0.lastPeer == a.id } }
             try await until("both ways are open") { a.meets(b) && b.meets(a) }
             #expect(b.peers.links.count == 2 && b.peers.status.count == 1)
             b.peers.send(pulse, to: a.id)
@@ -167,7 +167,7 @@ struct PeerTests {
     @Test("a peer that says nothing for too long is hung up on, which is no death")
     func silence() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.silence = .milliseconds(200) }
+            let a = try TestPeers("a", on: loop) { $0.limits.disconnectAfter = .milliseconds(200) }
             let raw = try await RawPeer(a, on: loop)
             _ = try await raw.greet(a)
             try await raw.untilEnd()
@@ -180,7 +180,7 @@ struct PeerTests {
     @Test("one that has fallen quiet is dialed anew, beside what there is")
     func quiet() async throws {
         try await onLoop { loop in
-            let a = try TestPeers("a", on: loop) { $0.limits.quiet = .milliseconds(50) }
+            let a = try TestPeers("a", on: loop) { $0.limits.redialAfter = .milliseconds(50) }
             let b = try TestPeers("b", on: loop, seeds: [a])
             try await until("it was dialed again and again") { a.happened.count >= 6 }
             #expect(a.happened.allSatisfy { $0 == "greeted b 10" } && a.complaints.isEmpty)

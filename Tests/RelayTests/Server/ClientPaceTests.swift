@@ -33,7 +33,7 @@ struct ClientPaceTests {
     func endlessContent() {
         var pace = atContent
         pace.recordBytes(10 << 40, at: start)
-        #expect(pace.wait(from: start) == start + ClientPace.block)
+        #expect(pace.wait(from: start) == start + ClientPace.blockTimeout)
     }
 
     @Test("a command has five minutes as a whole, however it trickles in (RFC 5321 §4.5.3.2.7)")

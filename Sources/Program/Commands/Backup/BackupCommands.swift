@@ -46,7 +46,7 @@ private func file(_ arguments: Arguments) throws -> String {
 }
 
 /// Runs `work`, and appends `consequence` to the text of any error.
-private func explaining<Value>(_ consequence: String, _ work: () throws -> Value) throws -> Value {
+private func withErrorSuffix<Value>(_ consequence: String, _ work: () throws -> Value) throws -> Value {
     do { return try work() } catch {
         let failure = error as? CommandFailure ?? CommandFailure("\(error)")
         throw CommandFailure("\(failure.text)\n  \(consequence)", code: failure.code)
@@ -58,7 +58,7 @@ private func backUp(_ arguments: Arguments) async throws -> Int32 {
     var request = BackupRequest()
     (request.queue, request.allowIncomplete) = (arguments.has("queue"), arguments.has("allow-incomplete"))
     (request.by, request.reason) = (invoker, arguments.text("reason"))
-    let result = try explaining("no backup was written") {
+    let result = try withErrorSuffix("no backup was written") {
         var run = try BackupRun(request, client, into: BackupWriter(path))
         try run.run()
         return BackupResult(file: path, bytes: try run.file.finish(run.manifest), manifest: run.manifest)
@@ -73,7 +73,7 @@ private func backUp(_ arguments: Arguments) async throws -> Int32 {
 
 private func restore(_ arguments: Arguments) async throws -> Int32 {
     let (path, client) = (try file(arguments), try AdminClient(arguments))
-    let backup = try explaining("nothing was restored") { try BackupReader(path) }
+    let backup = try withErrorSuffix("nothing was restored") { try BackupReader(path) }
     warn(of: backup.manifest)
     var request = RestoreRequest(backup.manifest)
     (request.merge, request.dryRun) = (arguments.has("merge"), arguments.has("dry-run"))
@@ -81,7 +81,7 @@ private func restore(_ arguments: Arguments) async throws -> Int32 {
     let start = try client.call(Endpoints.beginRestore, request)
     var result = RestoreResult(file: path, dryRun: start.dryRun, repeated: start.repeated, manifest: backup.manifest)
     if !start.dryRun {
-        try explaining("the restore is unfinished; to complete it, run the command again") {
+        try withErrorSuffix("the restore is unfinished; to complete it, run the command again") {
             var run = RestoreRun(backup, client)
             try run.run()
             _ = try client.call(Endpoints.finishRestore, request)

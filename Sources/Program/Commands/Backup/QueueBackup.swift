@@ -9,7 +9,7 @@ internal import Primitives
 extension BackupRun {
     private static let idsPerRequest = 100
     /// How long to retry a range that has unreadable messages or ownerless journals. This is long enough for a takeover.
-    private static let patience = Duration.seconds(20)
+    private static let retryPeriod = Duration.seconds(20)
 
     private struct Listing {
         /// The ids of the listed messages, by owning node.
@@ -48,7 +48,7 @@ extension BackupRun {
                 return end
             }
             // The first retry is immediate: unread messages have usually just finished, and the next listing omits them.
-            if deadline == nil { deadline = Clock.instant() + BackupRun.patience } else { usleep(200_000) }
+            if deadline == nil { deadline = Clock.instant() + BackupRun.retryPeriod } else { usleep(200_000) }
         }
     }
 

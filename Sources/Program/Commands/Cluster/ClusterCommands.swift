@@ -36,7 +36,7 @@ private func nodes(_ arguments: Arguments) async throws -> Int32 {
 private func leases(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let answer = try AdminClient(arguments).report(Endpoints.leases, arguments) {
-        Output.write(JournalsText.leases($0) + silence($0.silent))
+        Output.write(JournalsText.leases($0) + silentNodesLine($0.silent))
     }
     return answer.leases.contains { $0.owner == nil && $0.unfinished > 0 } ? 1 : 0
 }
@@ -51,7 +51,7 @@ private func journals(_ arguments: Arguments) async throws -> Int32 {
     }
     if arguments.has("lacking") { answer.journals = lacking }
     try arguments.output(answer) {
-        Output.write(JournalsText.table(answer.journals, wanted: wanted) + silence(answer.silent))
+        Output.write(JournalsText.table(answer.journals, wanted: wanted) + silentNodesLine(answer.silent))
     }
     return lacking.isEmpty ? 0 : 1
 }
@@ -86,7 +86,7 @@ private func events(_ arguments: Arguments) async throws -> Int32 {
 
 private func show(_ answer: EventsAnswer) {
     Output.write(answer.events.isEmpty ? "no events since the nodes started\n" : EventText.text(answer.events))
-    Output.write(silence(answer.silent))
+    Output.write(silentNodesLine(answer.silent))
 }
 
 enum EventText {

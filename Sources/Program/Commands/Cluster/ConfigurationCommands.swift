@@ -32,7 +32,7 @@ let configurationCommands = [
 
 private func reload(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
-    let client = try AdminClient(arguments, invalidConfiguration: 1).patient
+    let client = try AdminClient(arguments, invalidConfiguration: 1).withLongTimeout
     if arguments.has("all") {
         return try finish(client.call(Endpoints.reloadAll, ConfigurationRequest(by: invoker)), arguments)
     }
@@ -62,7 +62,7 @@ private func change(_ verb: String, _ request: ConfigurationRequest, _ arguments
     guard arguments.text("node") == nil else {
         throw UsageError("config \(verb) works only over the local admin socket; run it on a node, without --node")
     }
-    let client = try AdminClient(arguments, invalidConfiguration: 1).patient
+    let client = try AdminClient(arguments, invalidConfiguration: 1).withLongTimeout
     let endpoint = verb == "apply" ? Endpoints.applyConfiguration : Endpoints.rollBackConfiguration
     let asks = !arguments.has("yes") && !arguments.has("dry-run")
     if asks { try requireTerminal() }
@@ -110,7 +110,7 @@ private func states(_ answer: ConfigurationAnswer) -> [String] {
 
 extension AdminClient {
     /// This client with a timeout that is long enough to validate and then apply a change with large files on all nodes.
-    fileprivate var patient: AdminClient {
+    fileprivate var withLongTimeout: AdminClient {
         var client = self
         client.timeout = .minutes(10)
         return client

@@ -201,12 +201,12 @@ private func showVersion(_ client: AdminClient, _ arguments: Arguments) throws -
     guard let version = status.version else {
         throw CommandFailure("\(status.from) is too old to report its cluster version; upgrade it or ask another node")
     }
-    Output.write(arguments.has("json") ? try JSONText.bytes(version) : Array(VersionText.say(version).utf8))
+    Output.write(arguments.has("json") ? try JSONText.bytes(version) : Array(VersionText.describe(version).utf8))
     return 0
 }
 
 enum VersionText {
-    static func say(_ version: VersionAnswer) -> String {
+    static func describe(_ version: VersionAnswer) -> String {
         var lines = ["active: version \(version.active), which all nodes write"]
         if version.newest == version.active {
             lines.append("no node supports a newer version")
@@ -229,7 +229,7 @@ private func command<Request: Encodable>(
     _ client: AdminClient, _ endpoint: Endpoint<Request, DoneAnswer>, _ body: Request, _ arguments: Arguments
 ) throws -> Int32 {
     let answer = try client.report(endpoint, posting: body, arguments) {
-        Output.write($0.text + "\n" + silence($0.silent))
+        Output.write($0.text + "\n" + silentNodesLine($0.silent))
     }
     return answer.done ? 0 : 1
 }

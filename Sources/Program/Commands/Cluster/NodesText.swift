@@ -44,7 +44,7 @@ enum NodesText {
 
     static func state(_ node: StatusAnswer.NodeAnswer) -> String {
         guard node.state == "down" else { return node.state }
-        return "DOWN" + (node.silentSeconds.map { " \(brief($0))" } ?? "")
+        return "DOWN" + (node.silentSeconds.map { " \(briefDuration($0))" } ?? "")
     }
 
     static func free(_ node: StatusAnswer.NodeAnswer) -> Double? {

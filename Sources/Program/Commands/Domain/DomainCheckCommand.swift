@@ -51,7 +51,7 @@ extension DomainAnswer {
     var text: String {
         Finding.text(
             lines.map {
-                Finding(result: $0.result, columns: [$0.check], text: $0.text, paste: $0.record?.zoneLine ?? "")
+                Finding(result: $0.result, columns: [$0.check], text: $0.text, copyableLine: $0.record?.zoneLine ?? "")
             })
     }
 }

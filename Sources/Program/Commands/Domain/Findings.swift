@@ -7,7 +7,7 @@ struct Finding {
     var columns: [String]
     var text: String
     /// A line for the operator to copy, which is never wrapped.
-    var paste = ""
+    var copyableLine = ""
 
     static func text(_ findings: [Finding]) -> String {
         let widths = (findings.first?.columns.indices ?? 0..<0).map { column in
@@ -21,7 +21,7 @@ struct Finding {
             let tone: Output.Tone = finding.result == .pass ? .good : finding.result == .warn ? .warning : .bad
             text += Output.tinted(finding.result.rawValue.uppercased(), tone) + lead
             text += folded(finding.text, TextTable.width - indent.count).joined(separator: "\n" + indent) + "\n"
-            if !finding.paste.isEmpty { text += "\n  \(finding.paste)\n\n" }
+            if !finding.copyableLine.isEmpty { text += "\n  \(finding.copyableLine)\n\n" }
         }
         let failed = findings.count { $0.result == .fail }
         let warned = findings.count { $0.result == .warn }

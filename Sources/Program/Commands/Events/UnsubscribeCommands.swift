@@ -179,7 +179,7 @@ private func contactLists(_ client: AdminClient) -> [ListAnswer] {
 /// Fetches the subscribers of the lists that `--user` and `--list` select, but only if the file may withdraw their consent.
 private func subscribers(for file: ImportFile, _ client: AdminClient, _ arguments: Arguments) throws -> Subscribers {
     var subscribers = Subscribers(readLike: file)
-    guard file.states(.neverSubscribed) else { return subscribers }
+    guard file.containsConsent(.neverSubscribed) else { return subscribers }
     let (user, name) = (arguments.text("user"), arguments.text("list") ?? "*")
     for list in contactLists(client) where list.key == user ?? list.key && [list.name, "*"].contains(name) {
         try forEachContact(of: list.name, key: list.key, client) {

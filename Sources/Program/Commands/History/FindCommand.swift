@@ -114,7 +114,7 @@ enum FindText {
         let end =
             answer.endedAt.map { "the search timed out at \($0.prefix(10)); narrow it with --to, --from or --since\n" }
             ?? ""
-        return end + damageWarning(answer.damaged) + silence(answer.silent)
+        return end + damageWarning(answer.damaged) + silentNodesLine(answer.silent)
     }
 
     static func damageWarning(_ dates: [String]?) -> String {

@@ -92,7 +92,7 @@ enum ReportText {
         {
             notes = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
         }
-        return notes + FindText.damageWarning(answer.damaged) + silence(answer.silent)
+        return notes + FindText.damageWarning(answer.damaged) + silentNodesLine(answer.silent)
     }
 
     /// The previous period's count, and the change from it in percent. Counts failures if `isByCause`, and otherwise accepted mail.

@@ -87,7 +87,7 @@ func importContacts(_ arguments: Arguments) async throws -> Int32 {
     let (key, exists) = try change.probe(list, client)
     let file = try ImportFile(path: words[1], of: .contacts, arguments)
     var subscribers = Subscribers(readLike: file)
-    if exists, file.states(.neverSubscribed) {
+    if exists, file.containsConsent(.neverSubscribed) {
         try forEachContact(of: words[0], key: key, client) {
             if $0.unsubscribed == nil { subscribers.add($0.email, $0.attributes) }
         }

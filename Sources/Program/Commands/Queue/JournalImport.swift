@@ -11,7 +11,7 @@ let importCommand = CommandSpec(
     ["journal", "import"], "queues the output of journal export or queue export", arguments: "DIR",
     options: AdminClient.options, examples: ["baton journal import /tmp/rescued"], run: importMessages)
 
-private struct ImportFigures: Codable {
+private struct ImportCounts: Codable {
     var directory: String
     var queued = 0
     var held = 0
@@ -33,7 +33,7 @@ private func importMessages(_ arguments: Arguments) async throws -> Int32 {
             "\(directory) contains no ID.json files; give a directory written by baton journal export or baton queue export"
         )
     }
-    var figures = ImportFigures(directory: directory)
+    var figures = ImportCounts(directory: directory)
     var hasWarned = false
     for name in names {
         do {

@@ -43,7 +43,7 @@ private func salvage(_ arguments: Arguments) async throws -> Int32 {
 }
 
 enum SalvageText {
-    static let shown = 20
+    static let maximumListedMessages = 20
 
     static func unseenMail(_ plan: SalvageAnswer) -> String? {
         plan.mayHaveAllCopies.map {
@@ -65,8 +65,10 @@ enum SalvageText {
         if let unseen = unseenMail(plan) { paragraphs.append("Besides, \(unseen).") }
         var twice = "Some mail may be sent twice: what those nodes delivered \(since)"
         if !plan.uncertain.isEmpty {
-            let listed = plan.uncertain.prefix(shown).joined(separator: ", ")
-            let more = plan.uncertain.count > shown ? " and \(grouped(plan.uncertain.count - shown)) more" : ""
+            let listed = plan.uncertain.prefix(maximumListedMessages).joined(separator: ", ")
+            let more =
+                plan.uncertain.count > maximumListedMessages
+                ? " and \(grouped(plan.uncertain.count - maximumListedMessages)) more" : ""
             twice +=
                 ", and \(counted(plan.uncertain.count, "message")) whose last attempt has no recorded result: \(listed)\(more)"
         }

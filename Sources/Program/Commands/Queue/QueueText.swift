@@ -3,7 +3,7 @@ internal import QueueControl
 
 enum QueueText {
     static func list(_ answer: QueueListAnswer) -> String {
-        guard answer.matched > 0 else { return "no message matches\n" + silence(answer.silent) }
+        guard answer.matched > 0 else { return "no message matches\n" + silentNodesLine(answer.silent) }
         // Never shorten ids: operators copy them, and the ids of messages accepted together differ only at the end.
         var table = TextTable([
             ("ID", .left), ("AGE", .right), ("SIZE", .right), ("TRIES", .right), ("STATE", .left), ("TO", .left),
@@ -27,7 +27,7 @@ enum QueueText {
         let remedy =
             answer.next.map { "add a filter, or continue with --after \($0)" } ?? "raise --limit, or add a filter"
         let tail = rest > 0 ? "and \(grouped(rest)) more: \(remedy)\n" : ""
-        return table.text + tail + silence(answer.silent)
+        return table.text + tail + silentNodesLine(answer.silent)
     }
 
     static func message(_ message: MessageAnswer) -> String {
@@ -62,7 +62,7 @@ enum QueueText {
     }
 
     static func summary(_ answer: QueueSummaryAnswer, limit: Int) -> String {
-        guard !answer.rows.isEmpty else { return "no message matches\n" + silence(answer.silent) }
+        guard !answer.rows.isEmpty else { return "no message matches\n" + silentNodesLine(answer.silent) }
         var table = TextTable([
             ("MESSAGES", .right), ("RECIPIENTS", .right), ("SIZE", .right), ("OLDEST", .right),
             (answer.by.uppercased(), .left),
@@ -79,7 +79,7 @@ enum QueueText {
         if answer.counted < answer.matched {
             text += "counted only the oldest \(grouped(answer.counted)) of \(grouped(answer.matched)) messages\n"
         }
-        return text + silence(answer.silent)
+        return text + silentNodesLine(answer.silent)
     }
 
     /// Previews a bulk action with the number of matches and three samples.
@@ -96,7 +96,7 @@ enum QueueText {
         if answer.verb == "resend", answer.matched > 0 {
             text += "If the upstream has delivered them without reporting it, they will arrive twice.\n"
         }
-        return text + silence(answer.silent)
+        return text + silentNodesLine(answer.silent)
     }
 
     static func outcomes(_ answer: ActionAnswer) -> String {
@@ -116,7 +116,7 @@ enum QueueText {
             text += "mail that was held when it was cancelled is held again: baton queue release sends it\n"
         }
         if answer.remaining > 0 { text += "\(grouped(answer.remaining)) more match: run the command again\n" }
-        return text + silence(answer.silent)
+        return text + silentNodesLine(answer.silent)
     }
 
     static func sender(_ message: MessageAnswer) -> String { message.sender.isEmpty ? "<>" : message.sender }

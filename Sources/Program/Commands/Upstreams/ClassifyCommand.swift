@@ -87,7 +87,7 @@ struct ReplyTable {
         }
         guard let header = table.header else {
             let got = table.rows.first.map { ": " + $0.fields.joined(separator: ",").prefix(60) } ?? " nothing"
-            throw Self.failure(file, table.rows.first?.line ?? 1, Self.wanted + ", got" + got)
+            throw Self.failure(file, table.rows.first?.line ?? 1, Self.headerExpectation + ", got" + got)
         }
         for row in table.rows {
             guard row.fields.count == header.fields.count else {
@@ -107,7 +107,7 @@ struct ReplyTable {
         }
     }
 
-    private static let wanted = "expected a header row with code and text"
+    private static let headerExpectation = "expected a header row with code and text"
 
     private static func failure(_ file: String, _ line: Int, _ text: String) -> CommandFailure {
         CommandFailure("\(file):\(line): \(text)", code: 2)

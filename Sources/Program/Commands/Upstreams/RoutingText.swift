@@ -12,8 +12,10 @@ enum RoutingText {
             let probe = upstream.nextProbeSeconds.map { ", next probe in \(span($0))" } ?? ""
             let now = upstream.obstacle.map { $0 + probe } ?? (upstream.name == answer.next ? "next" : "")
             table.add([
-                upstream.name, "\(upstream.tier + 1)", figure(upstream.configured), figure(upstream.health),
-                figure(upstream.reputation), figure(upstream.headroom), figure(upstream.cost), figure(upstream.weight),
+                upstream.name, "\(upstream.tier + 1)", roundedNumber(upstream.configured),
+                roundedNumber(upstream.health),
+                roundedNumber(upstream.reputation), roundedNumber(upstream.headroom), roundedNumber(upstream.cost),
+                roundedNumber(upstream.weight),
                 upstream.obstacle == nil ? percentage(upstream.share) : "-", now,
             ])
         }
@@ -42,7 +44,7 @@ enum RoutingText {
             if let since = provider.sinceSeconds, provider.state != "open" { state += " for \(span(since))" }
             if let probe = provider.nextProbeSeconds { state += ", next probe in \(span(probe))" }
             let counts =
-                "\(figure(provider.good.rounded())) good, \(figure(provider.refused.rounded())) refused recently"
+                "\(roundedNumber(provider.good.rounded())) good, \(roundedNumber(provider.refused.rounded())) refused recently"
             lines.append(
                 "at \(printable(provider.name))  trust \(provider.trust), \(state) · \(counts)")
             if provider.resultsInBlock > 0 {
@@ -58,19 +60,21 @@ enum RoutingText {
             }
         }
         for limit in answer.limits {
-            lines.append("limit        \(limit.name): \(figure(limit.used)) of \(figure(limit.limit))")
+            lines.append("limit        \(limit.name): \(roundedNumber(limit.used)) of \(roundedNumber(limit.limit))")
         }
         if answer.spentThisMonth > 0 {
-            lines.append("spent        \(figure(answer.spentToday)) today, \(figure(answer.spentThisMonth)) this month")
+            lines.append(
+                "spent        \(roundedNumber(answer.spentToday)) today, \(roundedNumber(answer.spentThisMonth)) this month"
+            )
         }
         return lines
     }
 
     /// Three significant digits at most: `70`, `0.35`, `24.5`, `1.2e-09`.
-    static func figure(_ value: Double) -> String {
+    static func roundedNumber(_ value: Double) -> String {
         if value == value.rounded(), abs(value) < 1e15 { return grouped(Int(value)) }
         let size = abs(value)
-        if size >= 100 { return grouped(whole(value)) }
+        if size >= 100 { return grouped(clampedInteger(value)) }
         if size < 0.001 { return size < 1e-6 ? "0" : "<0.001" }
         let scale: Double = size >= 10 ? 10 : size >= 1 ? 100 : 1000
         let text = "\((value * scale).rounded() / scale)"

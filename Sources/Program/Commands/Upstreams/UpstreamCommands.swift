@@ -31,7 +31,7 @@ private func list(_ arguments: Arguments) async throws -> Int32 {
     _ = try arguments.plain(0...0, "no arguments")
     let answer = try AdminClient(arguments).report(Endpoints.upstreams, arguments) { answer in
         Output.line(UpstreamText.table(answer.upstreams).joined(separator: "\n"))
-        Output.write(silence(answer.silent))
+        Output.write(silentNodesLine(answer.silent))
         for upstream in answer.upstreams where [.down, .partial].contains(upstream.state) {
             if let failure = upstream.failure {
                 Output.line("\(upstream.name): \(printable(failure))")

@@ -41,11 +41,11 @@ enum UpstreamText {
     }
 
     private static func amount(_ value: Double) -> String {
-        value == value.rounded() ? grouped(whole(value)) : String(Double(Int(value * 100)) / 100)
+        value == value.rounded() ? grouped(clampedInteger(value)) : String(Double(Int(value * 100)) / 100)
     }
 
     private static func money(_ value: Double) -> String {
-        let hundredths = whole(value * 100)
+        let hundredths = clampedInteger(value * 100)
         return "\(hundredths / 100).\(hundredths % 100 < 10 ? "0" : "")\(hundredths % 100)"
     }
 

@@ -113,7 +113,7 @@ extension CredentialService {
         (credential.by, credential.at) = (caller.name, await services.state.time().rfc3339)
         var warnings = isNew ? await inheritance(of: credential.name) : []
         try await activateRecords([credential.write], as: credential.name)
-        let configuration = services.process.presentConfiguration
+        let configuration = services.process.currentConfiguration
         if isUser || terms?.smtp == true, configuration.smtp.listeners.allSatisfy({ $0.authentication == .off }) {
             warnings.append(
                 "no listener of this node offers AUTH; set authentication in smtp.listeners, then: baton reload")

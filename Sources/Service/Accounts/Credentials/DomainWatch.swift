@@ -64,7 +64,7 @@ package final class DomainWatch: Sendable {
     }
 
     private func review(isForListing: Bool) async {
-        let configuration = services.process.presentConfiguration
+        let configuration = services.process.currentConfiguration
         let managed = await services.process.managedKeys()
         let all = managed.map(\.key) + configuration.domainKeys.all
         let due = (isForListing ? all : managed.filter { $0.state != .retired }.map(\.key)).filter { key in

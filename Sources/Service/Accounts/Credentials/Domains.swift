@@ -8,7 +8,7 @@ internal import Submission
 
 /// Operations on DKIM keys. Every node has all stored keys, so reading them needs no request to another node.
 extension CredentialService {
-    private var fileKeys: [DomainKey] { services.process.presentConfiguration.domainKeys.all }
+    private var fileKeys: [DomainKey] { services.process.currentConfiguration.domainKeys.all }
 
     package func domains(checkedBy watch: DomainWatch) async -> DomainsAnswer {
         await watch.refresh()

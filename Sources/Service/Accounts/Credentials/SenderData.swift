@@ -67,7 +67,7 @@ extension CredentialService {
             (answer.queued, answer.silent) = (result.matched, result.silent)
             answer.held = ["done", "nothingToDo"].reduce(0) { $0 + result.outcomes[$1, default: 0] }
             // The replicas of a dead node's journals count its mail, provided that at least one replica responded.
-            let hasCopies = result.silent.count < services.process.presentConfiguration.cluster.replicas
+            let hasCopies = result.silent.count < services.process.currentConfiguration.cluster.replicas
             let missing = result.silent.filter { !hasCopies || live.contains($0) }
             if answer.queued > answer.held || !missing.isEmpty {
                 answer.done = !hold

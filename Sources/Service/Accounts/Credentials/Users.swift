@@ -6,7 +6,7 @@ internal import Submission
 
 /// Operations on SMTP users. Every node has all stored users, so reading them needs no request to another node.
 extension CredentialService {
-    private var fileUsers: [String: User] { services.process.presentConfiguration.smtp.users }
+    private var fileUsers: [String: User] { services.process.currentConfiguration.smtp.users }
 
     package func users() async -> UsersAnswer {
         var users = fileUsers.mapValues { StoredUser($0) }

@@ -21,7 +21,7 @@ extension SendingBackend {
     func findAtHomeNodes(_ name: String) async -> StoredResponse? {
         guard let homes = await holders(of: name)?.homes else { return nil }
         let request = Endpoints.storedResponse[name].request()
-        var answers = await services.askPeers(request, homes, PeerTimeout.glance)
+        var answers = await services.askPeers(request, homes, PeerTimeout.quickQuery)
         return answers.decoded(as: StoredResponse.self).first?.answer
     }
 

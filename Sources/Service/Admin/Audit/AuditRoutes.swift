@@ -12,7 +12,7 @@ extension AdminAPI {
         let now = await services.state.time()
         for (name, value) in try parameters.validated() {
             switch name {
-            case .since: query.since = try bound(value, name.rawValue, now)
+            case .since: query.since = try periodBoundary(value, name.rawValue, now)
             case .before: query.before = value
             case .by: query.by = value
             case .text: query.text = value

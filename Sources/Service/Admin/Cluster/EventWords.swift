@@ -1,13 +1,13 @@
 /// Describes the important cluster events in sentences, and the others by their log fields.
-struct EventWords {
+struct EventDescription {
     private let name: String
     private let fields: [String: String]
-    private let plain: String
+    private let genericText: String
 
     init(_ name: String, _ fields: [(key: String, value: String)]) {
         self.name = name
         self.fields = Dictionary(fields.map { ($0.key, $0.value) }) { first, _ in first }
-        plain = fields.map { "\($0.key) \($0.value)" }.joined(separator: " · ")
+        genericText = fields.map { "\($0.key) \($0.value)" }.joined(separator: " · ")
     }
 
     var text: String {
@@ -39,26 +39,27 @@ struct EventWords {
         case "bounce-storm":
             "\(value("upstream")) rejects nearly all mail (\(value("refused"))): "
                 + "the rejected mail is held instead of bounced"
-        case "rule-set": "mail \(value("mail")): \(value("action"))\(rest)"
-        case "rule-ended": "mail \(value("mail")): \(value("action")) rule removed\(rest)"
+        case "rule-set": "mail \(value("mail")): \(value("action"))\(ruleDetails)"
+        case "rule-ended": "mail \(value("mail")): \(value("action")) rule removed\(ruleDetails)"
         case "banned": "banned logins from \(value("client")) until \(value("until")): \(value("reason"))"
         case "suppressions-changed":
-            "suppressions: \(value("added")) added, \(value("removed")) removed\(given("address", " (", ")")) by \(value("by"))"
+            "suppressions: \(value("added")) added, \(value("removed")) removed\(optionalPhrase("address", " (", ")")) by \(value("by"))"
         case "drain": "started draining"
         case "drained": "finished draining"
         case "resume": "is back in service"
         case "peer-refused": "refused peer \(value("peer")): \(value("reason"))"
         case "refused-by-peer": "was refused by peer \(value("peer")): \(value("reason"))"
-        default: plain
+        default: genericText
         }
     }
 
     /// The end of the sentence about a mail rule: its upstream, author, expiry and reason.
-    private var rest: String {
-        given("upstream", " to ") + " by \(value("by"))" + given("until", " until ") + given("reason", ": ")
+    private var ruleDetails: String {
+        optionalPhrase("upstream", " to ") + " by \(value("by"))" + optionalPhrase("until", " until ")
+            + optionalPhrase("reason", ": ")
     }
 
-    private func given(_ key: String, _ before: String, _ after: String = "") -> String {
+    private func optionalPhrase(_ key: String, _ before: String, _ after: String = "") -> String {
         guard let text = fields[key], !text.isEmpty, text != "-" else { return "" }
         return before + text + after
     }

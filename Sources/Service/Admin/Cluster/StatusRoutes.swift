@@ -13,7 +13,7 @@ extension AdminAPI {
     }
 
     /// The cluster's status from this node's knowledge alone, without requests to peers, for `/readyz` and metrics.
-    static func ownView(_ status: NodeStatus, _ facts: NodeFacts, clocks: [String: Double] = [:]) -> StatusAnswer {
+    static func localStatus(_ status: NodeStatus, _ facts: NodeFacts, clocks: [String: Double] = [:]) -> StatusAnswer {
         StatusMerge(StatusAnswer(status, facts), clockOffsets: clocks).answer
     }
 
@@ -38,7 +38,8 @@ extension AdminAPI {
         let own = await features.node.events(after: after[me] ?? 0)
         var all = EventsAnswer(events: own, cursor: "", silent: [])
         if !isLocal(request) {
-            let peers = await services.gather(Endpoints.clusterEvents.query(parameters), timeout: PeerTimeout.glance)
+            let peers = await services.gather(
+                Endpoints.clusterEvents.query(parameters), timeout: PeerTimeout.quickQuery)
             for (_, answer) in peers.responses { all.events += answer.events }
             all.silent = peers.silent
         }
@@ -72,14 +73,14 @@ extension Features {
         let (own, members) = await ownReport(status())
         guard reach == .cluster else { return StatusMerge(own).answer }
         let now = await services.state.systemTime()
-        let peers = await services.askPeers(Endpoints.status.request(), members, PeerTimeout.glance)
+        let peers = await services.askPeers(Endpoints.status.request(), members, PeerTimeout.quickQuery)
         var answered = peers
         let reports = answered.decoded(as: StatusAnswer.self)
         var offsets: [String: Double] = [:]
         for (node, report) in reports {
             guard let time = WallTime(rfc3339: report.time) else { continue }
             // Assume that the peer read its clock halfway between request and response.
-            let took = peers.answers.first { $0.node == node }?.took ?? .zero
+            let took = peers.answers.first { $0.node == node }?.roundTripTime ?? .zero
             let correction = report.nodes.first { $0.name == node }?.clockCorrectionSeconds ?? 0
             offsets[node] = (time - (now + took / 2)).inSeconds - correction
         }
@@ -118,7 +119,7 @@ extension NodeServices {
         for one in peers.answers where one.response.status == 200 {
             let text = String(decoding: one.response.body, as: UTF8.self).filter { $0 != "\n" }
             guard let time = WallTime(rfc3339: text) else { continue }
-            offsets[one.node] = (time - (now + one.took / 2)).inSeconds
+            offsets[one.node] = (time - (now + one.roundTripTime / 2)).inSeconds
         }
         return offsets
     }

@@ -37,12 +37,12 @@ package actor ConfigurationFiles {
     private struct Undo: Codable {
         private enum CodingKeys: String, CodingKey {
             case revision, written
-            case former = "former"
+            case previous = "former"
         }
 
         let revision: ConfigurationRevision
         let written: Data
-        var former: ConfigurationSnapshot
+        var previous: ConfigurationSnapshot
     }
 
     private let path: String
@@ -50,7 +50,7 @@ package actor ConfigurationFiles {
     private var activate: Activation = { _, _ in throw ReloadRefusal(text: "the node is starting, try again") }
     /// The configuration that was last loaded. If the operator edits the files in place, a rollback has only this copy.
     private var running: ConfigurationSnapshot
-    private var lastTurn: Task<Void, Never>?
+    private var lastTask: Task<Void, Never>?
     /// The configuration that this node is rolling out, by digest. The other nodes fetch it from here.
     private(set) var offered: [String: ConfigurationSnapshot] = [:]
 
@@ -84,7 +84,7 @@ package actor ConfigurationFiles {
 
     /// How long another node may take for a step. Reading a large table of aliases takes seconds.
     var stepTimeout: Duration {
-        let snapshots = [running, Self.snapshot(at: path), undo?.former ?? .init()] + offered.values
+        let snapshots = [running, Self.snapshot(at: path), undo?.previous ?? .init()] + offered.values
         let bytes = snapshots.map { $0.files.values.reduce($0.text.count) { $0 + $1.count } }.max() ?? 0
         return .seconds(12 + 4 * (bytes >> 20))
     }
@@ -100,11 +100,11 @@ package actor ConfigurationFiles {
         "another config apply ran at the same time; try again", .conflict)
 
     private func runSerially<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
-        let turn = Task { [lastTurn] in
-            await lastTurn?.value
+        let turn = Task { [lastTurn = lastTask] in
+            await lastTask?.value
             return await work()
         }
-        lastTurn = Task { _ = await turn.value }
+        lastTask = Task { _ = await turn.value }
         return await turn.value
     }
 
@@ -170,7 +170,7 @@ package actor ConfigurationFiles {
         _ answer: inout ConfigurationAnswer.Node
     ) throws {
         let undo = undo.flatMap { $0.revision.digest == step.revision.digest ? $0 : nil }
-        guard let source = new ?? undo?.former else { return }
+        guard let source = new ?? undo?.previous else { return }
         if new != nil, revision.number >= step.revision.number { throw Self.concurrentChange }
         guard path != Configuration.environmentPath else {
             throw ServiceError("this node has no configuration file; change its BATON_ variables and restart it")
@@ -188,7 +188,7 @@ package actor ConfigurationFiles {
                 .map { "\($0) was not applied, because it is a local setting" }
         }
         // When an interrupted run is retried, keep the rollback copies of the files that it already replaced.
-        var former = ConfigurationSnapshot(text: running.text, files: undo?.former.files ?? [:])
+        var former = ConfigurationSnapshot(text: running.text, files: undo?.previous.files ?? [:])
         var writes: [(path: String, content: Data)] = []
         for file in Set(merged.namedFiles).sorted(by: { $0.path < $1.path }) {
             guard let content = source.files[file.path], let target = file.location(beside: path) else { continue }
@@ -202,7 +202,7 @@ package actor ConfigurationFiles {
             answer.difference.append(old == nil ? "+ file \(file.path)" : "~ file \(file.path)")
         }
         if new != nil, text != running.text || !answer.difference.isEmpty {
-            let record = Undo(revision: step.revision, written: text, former: former)
+            let record = Undo(revision: step.revision, written: text, previous: former)
             writes.insert((path + ".rollback", try JSONEncoder().encode(record)), at: 0)
         }
         if text != disk.text { writes.append((path, text)) }

@@ -19,7 +19,7 @@ struct DomainExamination: Sendable {
 
     /// The domains of the usual senders, and of the keys in the configuration.
     static func all(of relay: RelayHandle) async -> [DomainExamination] {
-        let configuration = relay.presentConfiguration
+        let configuration = relay.currentConfiguration
         var checks: [String: Set<String>] = [:]
         for key in configuration.domainKeys.all { checks[key.domain] = ["dkim"] }
         for sender in await relay.read({ $0.usualSenders(at: $1) }) {
@@ -36,7 +36,7 @@ struct DomainExamination: Sendable {
     /// The worst finding. What may be right after all, such as a missing policy, is only a warning.
     func line(of relay: RelayHandle) async -> ExaminationAnswer.Line {
         let sending = SendingAnswer(nodes: await relay.sending(of: domain).map { [$0] } ?? [], silent: [])
-        let settings = DNSSettings(servers: relay.presentConfiguration.dns.settings.servers)
+        let settings = DNSSettings(servers: relay.currentConfiguration.dns.settings.servers)
         let lines: [DomainAnswer.Line]
         do {
             lines = try await DNSResolver.temporary(settings) { resolver, _ in

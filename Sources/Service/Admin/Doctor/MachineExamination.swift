@@ -16,10 +16,10 @@ struct MachineExamination: Sendable {
     private let configuration: Configuration
     private let syncTimes: Histogram
     private let status: NodeStatus
-    private let certificates: [ShownCertificate]
+    private let certificates: [PresentedCertificate]
 
     init(
-        _ configuration: Configuration, syncTimes: Histogram, status: NodeStatus, certificates: [ShownCertificate]
+        _ configuration: Configuration, syncTimes: Histogram, status: NodeStatus, certificates: [PresentedCertificate]
     ) {
         self.configuration = configuration
         self.certificates = certificates
@@ -93,7 +93,7 @@ struct MachineExamination: Sendable {
     }
 
     /// Describes the certificate in use, and whether its file has been renewed since.
-    private func line(_ shown: ShownCertificate) -> ExaminationAnswer.Line {
+    private func line(_ shown: PresentedCertificate) -> ExaminationAnswer.Line {
         guard let present = TLSCertificate(file: shown.file) else {
             return line(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
         }

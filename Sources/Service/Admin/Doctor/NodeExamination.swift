@@ -11,12 +11,12 @@ extension RelayHandle {
     typealias Line = ExaminationAnswer.Line
 
     /// Leaves time for a second address within `PeerTimeout.examination`.
-    private static let doctorsPatience = Duration.seconds(7)
+    private static let upstreamCheckTimeout = Duration.seconds(7)
 
     func examine() async -> [Line] {
         let status = await RelaySource(relay: self).status()
         let machine = MachineExamination(
-            presentConfiguration, syncTimes: syncTimes, status: status, certificates: await certificates())
+            currentConfiguration, syncTimes: syncTimes, status: status, certificates: await certificates())
         return await peerLines() + machine.lines() + nameLines() + sessionLines() + mailLines(status) + spoolLines()
     }
 
@@ -28,8 +28,8 @@ extension RelayHandle {
     func peerLines(onlyStrangers: Bool = false) async -> [Line] {
         await peers().connections.filter { !onlyStrangers || $0.id == nil }.map { peer in
             line(
-                peer.isReached && peer.isHeard ? .pass : .fail, "peer",
-                PeerWords(peer, from: configuration.node.name).text)
+                peer.hasOutgoingConnection && peer.hasIncomingConnection ? .pass : .fail, "peer",
+                PeerDescription(peer, from: configuration.node.name).text)
         }
     }
 
@@ -49,7 +49,7 @@ extension RelayHandle {
 
     /// What only real mail can show.
     private func mailLines(_ status: NodeStatus) -> [Line] {
-        let feedback = presentConfiguration.upstreams.filter { $0.feedback != nil }.map(\.name).map { name in
+        let feedback = currentConfiguration.upstreams.filter { $0.feedback != nil }.map(\.name).map { name in
             let problem = status.problems.first {
                 [.feedbackFailing, .upstreamSilent].contains($0.kind) && $0.subject == name
             }
@@ -67,7 +67,7 @@ extension RelayHandle {
     /// Checks the relay hosts in parallel, because one that does not respond takes its full timeout.
     private func sessionLines() async -> [Line] {
         await withTaskGroup(of: [Line].self) { group in
-            for upstream in presentConfiguration.upstreams where upstream.kind == .smtp {
+            for upstream in currentConfiguration.upstreams where upstream.kind == .smtp {
                 group.addTask { await self.sessionLines(of: upstream) }
             }
             var lines: [Line] = []
@@ -78,7 +78,7 @@ extension RelayHandle {
 
     private func sessionLines(of upstream: Upstream) async -> [Line] {
         let (name, title) = (upstream.name, upstream.login == nil ? "session" : "login")
-        let (result, senders) = await check(upstream, patience: Self.doctorsPatience)
+        let (result, senders) = await check(upstream, patience: Self.upstreamCheckTimeout)
         switch result {
         case .failure(let failure):
             let advice = upstream.likelyMistake(behind: failure).map { "; \($0)" } ?? ""
@@ -98,7 +98,7 @@ extension RelayHandle {
 }
 
 /// Describes one connection between nodes for `baton doctor`.
-private struct PeerWords {
+private struct PeerDescription {
     private let peer: PeerStatus
     private let node: String
 
@@ -110,7 +110,7 @@ private struct PeerWords {
     var text: String {
         let problem = peer.problem.map { ": \($0)" } ?? ""
         guard let name = peer.id?.node else { return "no node has responded at \(peer.address)\(problem)" }
-        return switch (peer.isReached, peer.isHeard) {
+        return switch (peer.hasOutgoingConnection, peer.hasIncomingConnection) {
         case (true, true): "\(name) (\(peer.address)): connected in both directions"
         case (true, false):
             "\(name) (\(peer.address)) is reachable, but cannot connect to \(node); check the firewall in that direction"

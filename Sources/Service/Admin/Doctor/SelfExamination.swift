@@ -34,7 +34,7 @@ final class SelfExamination: Sendable {
     }
 
     func problems(of upstreams: [UpstreamStatus]) -> [Problem] {
-        guard state.withLock({ $0.isRunning }), relay.presentConfiguration.delivery.checkInterval != nil else {
+        guard state.withLock({ $0.isRunning }), relay.currentConfiguration.delivery.checkInterval != nil else {
             return []
         }
         let (machine, domains) = state.withLock { ($0.machine, $0.domains.filter { $0.value.line.result == .fail }) }
@@ -50,7 +50,7 @@ final class SelfExamination: Sendable {
     private func machineProblem(_ line: ExaminationAnswer.Line, _ upstreams: [UpstreamStatus]) -> Problem? {
         var problem = problem(line, subject: line.check, you: "baton doctor")
         guard line.check == "mx" else { return problem }
-        let names = relay.presentConfiguration.upstreams.filter { $0.kind == .mx }.map(\.name)
+        let names = relay.currentConfiguration.upstreams.filter { $0.kind == .mx }.map(\.name)
         let direct = upstreams.filter { names.contains($0.name) }
         // A private name server may know the recipients' domains, and not the root that the check asks for.
         guard let first = direct.first, direct.allSatisfy({ $0.share ?? 0 == 0 }) else { return nil }
@@ -89,7 +89,7 @@ final class SelfExamination: Sendable {
     func run() async {
         state.withLock { $0.isRunning = true }
         while true {
-            let interval = relay.presentConfiguration.delivery.checkInterval
+            let interval = relay.currentConfiguration.delivery.checkInterval
             let isRequested = await sleeper.sleep(
                 seconds: min(interval ?? Self.longestPause, Self.longestPause).inSeconds)
             if Task.isCancelled { return }
@@ -121,7 +121,7 @@ final class SelfExamination: Sendable {
     }
 
     private func examine(sourcesOlderThan age: Duration, at now: Instant) async {
-        let sources = SourceExamination.all(of: relay.presentConfiguration)
+        let sources = SourceExamination.all(of: relay.currentConfiguration)
         let names = sources.map(\.address.description)
         state.withLock { $0.sources = $0.sources.filter { names.contains($0.key) } }
         for (name, source) in zip(names, sources) where !Task.isCancelled {

@@ -49,7 +49,7 @@ struct SourceExamination: Sendable {
             ]
         }
         guard !isTranslated else { return [] }
-        let settings = DNSSettings(servers: relay.presentConfiguration.dns.settings.servers)
+        let settings = DNSSettings(servers: relay.currentConfiguration.dns.settings.servers)
         do {
             let findings = try await DNSResolver.temporary(settings) { resolver, _ in
                 await self.findings(

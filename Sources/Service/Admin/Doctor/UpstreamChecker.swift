@@ -9,7 +9,7 @@ internal import Synchronization
 /// Runs the checks of idle relay hosts that the node asks for (`Node/Health/NodeChecks.swift`).
 final class UpstreamChecker: Sendable {
     /// Longer than the pause of servers that delay their greeting on purpose.
-    private static let patience = Duration.seconds(30)
+    private static let checkTimeout = Duration.seconds(30)
 
     private let relay: RelayHandle
     private let running = Mutex<Set<String>>([])
@@ -22,7 +22,7 @@ final class UpstreamChecker: Sendable {
         // Of what outdates an upstream's findings without changing its settings.
         var digests: [String: Int] = [:]
         while await !sleeper.sleep(seconds: 2), !Task.isCancelled {
-            let configuration = relay.presentConfiguration
+            let configuration = relay.currentConfiguration
             let interval = configuration.delivery.checkInterval
             for upstream in configuration.upstreams {
                 var hasher = Hasher()
@@ -42,7 +42,7 @@ final class UpstreamChecker: Sendable {
             where !busy.contains(upstream.name) {
                 running.withLock { _ = $0.insert(upstream.name) }
                 Task(executorPreference: TaskPool.shared) {
-                    _ = await self.relay.check(upstream, patience: Self.patience)
+                    _ = await self.relay.check(upstream, patience: Self.checkTimeout)
                     self.running.withLock { _ = $0.remove(upstream.name) }
                 }
             }

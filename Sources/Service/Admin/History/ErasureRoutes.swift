@@ -20,12 +20,12 @@ extension AdminAPI {
         guard !isLocal(request) else { return answer }
         // Search for the address after erasing, because the reason in the erasure's own audit entry may contain it.
         answer.remains =
-            try await remains(of: Parse.mailbox(body.address, "address"), caller(request)) + answer.remains
+            try await remainingLocations(of: Parse.mailbox(body.address, "address"), caller(request)) + answer.remains
         return answer
     }
 
     /// The places in the cluster that still contain the address after erasure, and those that could not be checked.
-    private func remains(of address: String, _ caller: Caller) async -> [String] {
+    private func remainingLocations(of address: String, _ caller: Caller) async -> [String] {
         var remains: [String] = []
         for spelling in spellings(of: address) {
             for place in await places(naming: spelling, caller) where !remains.contains(place) { remains.append(place) }

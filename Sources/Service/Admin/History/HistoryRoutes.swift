@@ -45,8 +45,8 @@ extension AdminAPI {
                     throw ServiceError("late: expected a duration such as 1h, got \(value)")
                 }
                 query.laterThan = duration
-            case .since: query.since = try bound(value, name.rawValue, now)
-            case .until: query.until = try bound(value, name.rawValue, now)
+            case .since: query.since = try periodBoundary(value, name.rawValue, now)
+            case .until: query.until = try periodBoundary(value, name.rawValue, now)
             case .id: query.ids = try Parse.idRange(value)
             case .addressPart: query.addressPart = value
             case .limit, .text: break
@@ -77,8 +77,8 @@ extension AdminAPI {
                     throw ServiceError("by: expected one of \(names), got \(value)")
                 }
                 query.by = by
-            case .since: query.since = try bound(value, name.rawValue, now)
-            case .until: query.until = try bound(value, name.rawValue, now)
+            case .since: query.since = try periodBoundary(value, name.rawValue, now)
+            case .until: query.until = try periodBoundary(value, name.rawValue, now)
             case .provider: query.provider = try AdminAPI.historyProvider(value)
             case .upstream: query.upstream = value
             case .user: query.user = value
@@ -118,7 +118,7 @@ extension AdminAPI {
     }
 
     /// Parses `since` or `until`. A user must give a past time. A peer may give a future one, because clocks differ.
-    func bound(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
+    func periodBoundary(_ text: String, _ name: String, _ now: WallTime) throws(ServiceError) -> WallTime {
         if isPeer, let time = WallTime(rfc3339: text) { return time }
         return try Parse.past(text, name, now)
     }

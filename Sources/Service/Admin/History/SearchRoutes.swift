@@ -46,7 +46,7 @@ extension AdminAPI {
                 "mail that is only on \(answer.outdatedNodes.listed()) may be missing: older releases need the whole address"
             )
         }
-        if answer.mail.isEmpty, refused.isEmpty { notes += await obstacles(to: query, since: answer.since) }
+        if answer.mail.isEmpty, refused.isEmpty { notes += await reasonsForNoMatch(to: query, since: answer.since) }
         return WithRefusals(answer, RefusalAnswer(refused, notes: notes))
     }
 
@@ -54,7 +54,7 @@ extension AdminAPI {
     private func search(_ request: RoutedRequest, _ parameters: Query<MailParameter>, limit: Int, isOnlyRefused: Bool)
         async throws(ServiceError) -> WithRefusals<FindAnswer>
     {
-        let hasSubjects = services.process.presentConfiguration.history.hasSubjects
+        let hasSubjects = services.process.currentConfiguration.history.hasSubjects
         var history = history(request)
         var accepted = FindAnswer(mail: [])
         var refusals = RefusalAnswer([])
@@ -93,8 +93,8 @@ extension AdminAPI {
     }
 
     /// Notes that explain why this search cannot match anything.
-    private func obstacles(to query: MailQuery, since start: String?) async -> [String] {
-        let configuration = services.process.presentConfiguration
+    private func reasonsForNoMatch(to query: MailQuery, since start: String?) async -> [String] {
+        let configuration = services.process.currentConfiguration
         var notes: [String] = []
         if let subject = query.subject {
             if !configuration.history.hasSubjects {
@@ -110,7 +110,9 @@ extension AdminAPI {
         if let name = query.upstream, !configuration.upstreams.contains(where: { $0.name == name }) {
             notes.append("no upstream is named \(name); see baton upstreams list")
         }
-        if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil, let note = await unknownSender(name) {
+        if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil,
+            let note = await unknownSenderWarning(name)
+        {
             notes.append(note)
         }
         return notes

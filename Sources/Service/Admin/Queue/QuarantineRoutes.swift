@@ -10,7 +10,7 @@ internal import QueueControl
 /// forwarded to the node that owns it.
 extension AdminAPI {
     /// This API behind the quarantine's request filter. The quarantine routes are exempt, so that an operator can always use them.
-    var guarded: some HTTPService {
+    var withQuarantineFilter: some HTTPService {
         QuarantineGuard(self, services.state.quarantine, stage: "admin") {
             $0.path.hasPrefix(bytes: Endpoints.prefix + Endpoints.quarantine.description.path) ? nil : $0.client
         }

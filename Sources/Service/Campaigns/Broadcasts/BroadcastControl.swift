@@ -33,7 +33,7 @@ extension CampaignService {
 
     package func pauseBroadcast(_ id: String, isPaused: Bool) async throws(ServiceError) -> BroadcastAnswer {
         try await control(id) { broadcast, store throws(ServiceError) in
-            guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.isOver(broadcast) }
+            guard !broadcast.isCancelled, !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
             guard isPaused || !services.state.quarantine.contains(broadcast.id.ulid) else {
                 throw ServiceError(
                     "the broadcast crashed a node and is quarantined; see baton quarantine show \(broadcast.id)",
@@ -45,7 +45,7 @@ extension CampaignService {
 
     func cancelBroadcast(_ id: String) async throws(ServiceError) -> BroadcastAnswer {
         try await control(id) { broadcast, store throws(ServiceError) in
-            guard broadcast.isCancelled || !broadcast.isFinished else { throw Self.isOver(broadcast) }
+            guard broadcast.isCancelled || !broadcast.isFinished else { throw Self.alreadyEndedError(broadcast) }
             return try await store.cancel(broadcast.id)
         }
     }
@@ -62,7 +62,7 @@ extension CampaignService {
         return try await describe(find(id, store), store)
     }
 
-    private static func isOver(_ broadcast: Broadcast) -> ServiceError {
+    private static func alreadyEndedError(_ broadcast: Broadcast) -> ServiceError {
         ServiceError("the broadcast \(broadcast.id) is already \(broadcast.state.rawValue)", .conflict)
     }
 

@@ -47,7 +47,7 @@ package final class BroadcastHost: Sendable {
         guard let key = services.process.keys.key(named: name) else {
             throw ServiceError("the list's key \(name) does not exist; create it again with baton key add", .conflict)
         }
-        let size = Int(services.process.presentConfiguration.smtp.maximumMessageSize.bytes)
+        let size = Int(services.process.currentConfiguration.smtp.maximumMessageSize.bytes)
         do { return try await BulkSender(mail, key: key, maximumSize: size, services.process.pipeline) } catch {
             throw ServiceError(error)
         }

@@ -56,7 +56,9 @@ extension CampaignService {
     }
 
     /// The contacts that a cancelled broadcast did not reach. Uncertain ones are omitted, so that nobody is mailed twice.
-    func rest(of broadcast: Broadcast, _ store: BroadcastStore) async throws(ServiceError) -> RemainingAudience {
+    func remainingAudience(of broadcast: Broadcast, _ store: BroadcastStore) async throws(ServiceError)
+        -> RemainingAudience
+    {
         let (id, cursor, definition) = (broadcast.id, broadcast.progress.cursor, broadcast.definition)
         guard broadcast.isCancelled else {
             throw ServiceError(
@@ -74,7 +76,7 @@ extension CampaignService {
         if index < definition.contacts, try await !store.hasAudience(id) {
             throw ServiceError(
                 "the rest of \(id) is unknown: it was interrupted, or cancelled before an upgrade or more than "
-                    + "\(BroadcastStore.restRetention.short) ago; see baton broadcast export", .conflict)
+                    + "\(BroadcastStore.remainingAudienceRetention.short) ago; see baton broadcast export", .conflict)
         }
         while index < definition.contacts {
             for contact in try await store.audience(of: id, from: index, limit: .max) {

@@ -30,7 +30,7 @@ struct BroadcastReports {
     /// Refreshes the saved reports of broadcasts. A report is due when the time since it was saved exceeds a quarter of the
     /// broadcast's age, so older broadcasts are refreshed less often. Any node may do this.
     func saveDue() async throws(ServiceError) {
-        guard let retention = services.process.presentConfiguration.history.retention else { return }
+        guard let retention = services.process.currentConfiguration.history.retention else { return }
         let now = await services.state.time()
         try await store.forEach(at: now) { broadcast throws(ServiceError) in
             let age = now - broadcast.start

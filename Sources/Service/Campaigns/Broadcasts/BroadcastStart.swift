@@ -102,7 +102,7 @@ extension CampaignService {
                 throw ServiceError(
                     "the broadcast \(earlier.id) went to another list, \(earlier.definition.list.subject)")
             }
-            (definition.restOf, rest) = (earlier.id.description, try await self.rest(of: earlier, store))
+            (definition.restOf, rest) = (earlier.id.description, try await self.remainingAudience(of: earlier, store))
         }
         let selection = try await Selection(
             of: list, filter: definition.filter, rest: rest, survey: AudienceSurvey(content),

@@ -27,10 +27,10 @@ package struct BroadcastStore: Sendable {
     private static let chunkSize = 10_000
     private static let chunksPerWrite = 8
     /// Only the `active` part has this far-future expiry, so the store's expiry index lists exactly the unfinished broadcasts.
-    private static let never = WallTime(milliseconds: 1 << 50)
+    private static let activeExpiry = WallTime(milliseconds: 1 << 50)
 
     /// How long a cancelled broadcast's audience is kept, so that the contacts that it did not reach can still be mailed.
-    static let restRetention = Duration.days(30)
+    static let remainingAudienceRetention = Duration.days(30)
 
     let store: Store
 
@@ -38,7 +38,8 @@ package struct BroadcastStore: Sendable {
 
     private static func marker(_ id: JournalID, _ part: Part, isSet: Bool = true) -> StoreEntry {
         StoreEntry(
-            collection: parts, key: key(id, part), value: isSet ? [1] : [], expiry: part == .active ? never : nil)
+            collection: parts, key: key(id, part), value: isSet ? [1] : [], expiry: part == .active ? activeExpiry : nil
+        )
     }
 
     // MARK: Reading
@@ -193,7 +194,8 @@ package struct BroadcastStore: Sendable {
 
     func discardOldAudiences(at now: WallTime) async throws(ServiceError) {
         try await forEach(at: now) { broadcast throws(ServiceError) in
-            if broadcast.isCancelled, broadcast.isFinished, now - broadcast.updated > BroadcastStore.restRetention,
+            if broadcast.isCancelled, broadcast.isFinished,
+                now - broadcast.updated > BroadcastStore.remainingAudienceRetention,
                 try await hasAudience(broadcast.id)
             {
                 try await store.change { _ throws(DatabaseError) in (removalOfAudience(broadcast), ()) }

@@ -16,7 +16,7 @@ struct ConsentChange {
     mutating func add(_ address: String, _ optOut: OptOut?, hasOptedIn: Bool) {
         let subject = Unsubscription(user: list.key, list: list.name, address: address)
         subjects.insert(subject)
-        if let optOut { optOuts[subject] = optOut.following(optOuts[subject]) }
+        if let optOut { optOuts[subject] = optOut.merged(optOuts[subject]) }
         if hasOptedIn { optIns.insert(subject) }
     }
 
@@ -32,7 +32,7 @@ struct ConsentChange {
         if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
         let present = try await store.find(subjects.flatMap(scopes))
         // An export shows an opt-out from all lists as an opt-out from this list. Reimporting it must not add a second entry.
-        let new = optOuts.filter { $1.following(present[$0]) != present[$0] && $1 != present[scopes($0)[1]] }.map {
+        let new = optOuts.filter { $1.merged(present[$0]) != present[$0] && $1 != present[scopes($0)[1]] }.map {
             (subject: $0, optOut: $1)
         }
         let excluded = subjects.filter { optOuts[$0] == nil }

@@ -203,7 +203,7 @@ struct ListStore: Sendable {
         do { found = try await Unsubscriptions(store: store).find(subjects.flatMap(\.self)) } catch {
             throw ServiceError(error)
         }
-        return subjects.map { $0.compactMap { found[$0] }.sorted { $0.at < $1.at }.reduce(nil) { $1.following($0) } }
+        return subjects.map { $0.compactMap { found[$0] }.sorted { $0.at < $1.at }.reduce(nil) { $1.merged($0) } }
     }
 
     func describe(_ contacts: [Contact], in list: ListID) async throws(ServiceError) -> [ContactAnswer] {

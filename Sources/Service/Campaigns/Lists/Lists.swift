@@ -72,7 +72,7 @@ extension CampaignService {
         let store = try await listStore()
         let list = try await existingList(listName, key: key, store).id
         guard try await store.segments(of: list).contains(where: { $0.name == name }) else {
-            throw Self.noSegment(name, in: list)
+            throw Self.unknownSegmentError(name, in: list)
         }
         try await confirm(
             try await store.setSegment(name, of: list, filter: ""), as: .init("\(name) in \(list.subject)"))
@@ -96,7 +96,7 @@ extension CampaignService {
     func filter(of segment: String?, in list: ListID, _ store: ListStore) async throws(ServiceError) -> String? {
         guard let segment, Self.isSegmentName(segment) else { return segment }
         guard let saved = try await store.segments(of: list).first(where: { $0.name == segment }) else {
-            throw Self.noSegment(segment, in: list)
+            throw Self.unknownSegmentError(segment, in: list)
         }
         return saved.filter
     }
@@ -106,7 +106,7 @@ extension CampaignService {
             && text.unicodeScalars.allSatisfy { $0.properties.isXIDContinue || $0 == "-" }
     }
 
-    private static func noSegment(_ name: String, in list: ListID) -> ServiceError {
+    private static func unknownSegmentError(_ name: String, in list: ListID) -> ServiceError {
         ServiceError(
             "the list \(list.name) has no segment \(name); see baton segment list \(list.name.shellQuoted)", .notFound
         )

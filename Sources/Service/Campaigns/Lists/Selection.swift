@@ -16,7 +16,7 @@ struct Selection: Sendable {
     enum OtherLists { case ignore, count, exclude }
 
     /// The contact ids of those who have left.
-    private struct Departures {
+    private struct OptOuts {
         var here: Set<String> = []
         var elsewhere: Set<String> = []
     }
@@ -45,7 +45,7 @@ struct Selection: Sendable {
     {
         let filter = try text.map(Filter.init(segment:))
         do throws(DatabaseError) {
-            let unsubscribed = try await Selection.departures(from: list, otherLists, store)
+            let unsubscribed = try await Selection.optOuts(from: list, otherLists, store)
             self = try await store.snapshot { snapshot throws(DatabaseError) in
                 snapshot.limit(to: Selection.timeout)
                 return try Selection(
@@ -64,7 +64,7 @@ struct Selection: Sendable {
     }
 
     private init(
-        _ list: ListID, _ filter: Filter?, _ rest: RemainingAudience?, _ survey: AudienceSurvey?, _ left: Departures,
+        _ list: ListID, _ filter: Filter?, _ rest: RemainingAudience?, _ survey: AudienceSurvey?, _ left: OptOuts,
         _ otherLists: OtherLists,
         keepingIDs: Bool, at now: WallTime,
         _ snapshot: StoreSnapshot
@@ -106,10 +106,10 @@ struct Selection: Sendable {
         }
     }
 
-    private static func departures(from list: ListID, _ otherLists: OtherLists, _ store: Store)
-        async throws(DatabaseError) -> Departures
+    private static func optOuts(from list: ListID, _ otherLists: OtherLists, _ store: Store)
+        async throws(DatabaseError) -> OptOuts
     {
-        var ids = Departures()
+        var ids = OptOuts()
         let own = [list.name, MailingList.all].map { Unsubscription(user: list.key, list: $0, address: "").listKey }
         for prefix in otherLists == .ignore ? own : [list.key + "\t"] {
             var next: String? = prefix

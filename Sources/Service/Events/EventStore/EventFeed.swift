@@ -8,13 +8,13 @@ internal import Store
 /// Lists a user's events in the order of their batches' timestamps. Used for searches, and for feeds before cluster version 3.
 extension EventLog {
     /// A batch is listed only once it is this old, so that it has reached every node before any reader's cursor passes it.
-    private static let settling = Duration.seconds(2)
+    private static let visibilityDelay = Duration.seconds(2)
     /// The longest expected delay between an event and its storage. It can be exceeded while the event's journal has no owner.
     static let longestDelay = Duration.hours(1)
 
     package func pageByTime(_ query: FeedQuery, of user: String) async throws(DatabaseError) -> FeedPage {
         let keys = BatchKey(user: user)
-        let newest = Clock.wall() + (Duration.zero - EventLog.settling)
+        let newest = Clock.wall() + (Duration.zero - EventLog.visibilityDelay)
         var range = (
             after: query.since.map(keys.key) ?? keys.prefix,
             before: keys.key(at: query.until.map { min($0 + EventLog.longestDelay, newest) } ?? newest)

@@ -13,7 +13,7 @@ package final class EventLog: Sendable {
     static let batches = "batches"
     static let cursors = "cursors"
     /// The store has an index on expiry but not on time. So each entry's expiry is set to its time plus this offset (100 years).
-    static let never = Duration.days(36_500)
+    static let expiryOffset = Duration.days(36_500)
     /// The maximum number of events that are buffered in memory while the store cannot be written.
     private static let maximumBuffered = 10_000
 
@@ -61,7 +61,8 @@ package final class EventLog: Sendable {
         func add(_ batch: EventBatch, of user: String) {
             let key = BatchKey(user: user).key(at: now) + unique + String(100_000 + entries.count)
             entries.append(
-                StoreEntry(collection: EventLog.batches, key: key, value: batch.bytes, expiry: now + EventLog.never))
+                StoreEntry(
+                    collection: EventLog.batches, key: key, value: batch.bytes, expiry: now + EventLog.expiryOffset))
             for webhook in webhooks where webhook.covers(user: user) {
                 let wanted = batch.events.indices.filter {
                     batch.events[$0].time.milliseconds >= webhook.created && webhook.wants(batch.events[$0])
@@ -186,7 +187,7 @@ package final class EventLog: Sendable {
     }
 
     /// The time at which the oldest batch was stored.
-    package func beginning() async throws(DatabaseError) -> WallTime? {
+    package func oldestBatchTime() async throws(DatabaseError) -> WallTime? {
         try await store.read { file throws(DatabaseError) in try file.earliest(in: EventLog.batches) }.get()
     }
 }
@@ -213,11 +214,11 @@ extension StoreEntry {
 }
 
 extension StoreFile {
-    /// The sort time of the collection's first entry (see `EventLog.never`).
+    /// The sort time of the collection's first entry (see `EventLog.expiryOffset`).
     func earliest(in collection: String) throws(DatabaseError) -> WallTime? {
         let start = ExpiryCursor(after: WallTime(milliseconds: 0))
         return try scanExpiring(collection, after: start, containing: nil, limit: 1).entries.first?.expiry
-            .map { $0 + (Duration.zero - EventLog.never) }
+            .map { $0 + (Duration.zero - EventLog.expiryOffset) }
     }
 }
 
@@ -227,10 +228,11 @@ extension Store {
         in collection: String, since: WallTime = WallTime(milliseconds: 0), until: WallTime, pageSize: Int,
         _ visit: ([StoreEntry]) async throws(DatabaseError) -> Void
     ) async throws(DatabaseError) {
-        var next: StoreFile.ExpiryCursor? = .init(after: since + EventLog.never + .milliseconds(-1))
+        var next: StoreFile.ExpiryCursor? = .init(after: since + EventLog.expiryOffset + .milliseconds(-1))
         while let cursor = next {
             let page = try await read { file throws(DatabaseError) in
-                try file.entries(in: collection, after: cursor, expiringBefore: until + EventLog.never, limit: pageSize)
+                try file.entries(
+                    in: collection, after: cursor, expiringBefore: until + EventLog.expiryOffset, limit: pageSize)
             }.get()
             try await visit(page.entries)
             next = page.next

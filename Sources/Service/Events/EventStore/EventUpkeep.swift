@@ -8,7 +8,7 @@ internal import Store
 /// Retention and erasure.
 extension EventLog {
     /// The maximum number of rows that one deletion removes.
-    private static let step = 500
+    private static let entriesPerStep = 500
 
     /// Deletes some expired or excess entries on this node only. Returns whether there is more to delete.
     package func trim(retention: Duration, maximumSize: UInt64) async throws(DatabaseError) -> Bool {
@@ -19,19 +19,20 @@ extension EventLog {
         let (count, beginning) = try await store.read { file throws(DatabaseError) -> (Int, WallTime) in
             guard file.head > 0 else { return (0, oldest) }
             var count = try file.discard(
-                in: EventLog.batches, expiringBefore: oldest + EventLog.never, limit: EventLog.step)
-            count += try file.discard(in: EventLog.cursors, expiringBefore: agreed, limit: EventLog.step)
+                in: EventLog.batches, expiringBefore: oldest + EventLog.expiryOffset, limit: EventLog.entriesPerStep)
+            count += try file.discard(in: EventLog.cursors, expiringBefore: agreed, limit: EventLog.entriesPerStep)
             // Delete only stale entries of unknown webhooks, because this node may not have learnt of a new webhook yet.
-            let stale = agreed + (EventLog.never - PendingEvents.lifetime)
+            let stale = agreed + (EventLog.expiryOffset - PendingEvents.lifetime)
             for backlog in orphans {
-                count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.step)
+                count += try file.discard(in: backlog, expiringBefore: stale, limit: EventLog.entriesPerStep)
             }
             count += try file.discardMarkers(
-                before: try file.earliest(in: EventLog.batches) ?? agreed, limit: EventLog.step)
+                before: try file.earliest(in: EventLog.batches) ?? agreed, limit: EventLog.entriesPerStep)
             if count == 0, try file.size() > maximumSize {
                 // Delete one batch (up to 256 KiB) per MiB of the size limit, so that one step cannot empty a small log.
                 let limit = Int(min(max(maximumSize >> 20, 1), 16))
-                count = try file.discard(in: EventLog.batches, expiringBefore: now + EventLog.never, limit: limit)
+                count = try file.discard(
+                    in: EventLog.batches, expiringBefore: now + EventLog.expiryOffset, limit: limit)
             }
             return (count, try file.earliest(in: EventLog.batches) ?? now)
         }.get()
@@ -41,7 +42,7 @@ extension EventLog {
 
     /// Rewrites the batches that name an erased address. The new versions replace the old ones on all nodes.
     package func applyErasures() async throws(DatabaseError) {
-        guard try await beginning() != nil else { return }
+        guard try await oldestBatchTime() != nil else { return }
         try await forEachBatch(since: WallTime(milliseconds: 0), until: Clock.wall() + .days(365)) {
             entries throws(DatabaseError) in
             var rewritten: [StoreEntry] = []

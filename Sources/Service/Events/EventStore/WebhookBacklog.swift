@@ -27,7 +27,8 @@ extension Webhook {
 
     func backlogEntry(_ key: String, _ pending: PendingEvents?) -> StoreEntry {
         guard let pending, pending.count > 0 else { return StoreEntry(collection: backlog, key: key, value: []) }
-        return StoreEntry(collection: backlog, key: key, value: pending.bytes, expiry: pending.due + EventLog.never)
+        return StoreEntry(
+            collection: backlog, key: key, value: pending.bytes, expiry: pending.due + EventLog.expiryOffset)
     }
 
     func stateEntry(_ state: WebhookState) throws(DatabaseError) -> StoreEntry {

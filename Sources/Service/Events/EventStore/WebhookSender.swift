@@ -80,11 +80,11 @@ package final class WebhookSender: Sendable {
         let entries = try await log.store.read { [webhook] file throws(DatabaseError) in
             try file.entries(
                 in: webhook.backlog, after: .init(after: WallTime(milliseconds: 0)),
-                expiringBefore: now + EventLog.never + .milliseconds(1), limit: WebhookRound.maximumBatches
+                expiringBefore: now + EventLog.expiryOffset + .milliseconds(1), limit: WebhookRound.maximumBatches
             ).entries
         }.get()
         var round = WebhookRound(webhook, state)
-        let beginning = try await log.beginning()
+        let beginning = try await log.oldestBatchTime()
         let agreed = Clock.agreedWall(grace: WallTime.gracePeriod) ?? .epoch
         var (batches, stored) = ([(key: String, pending: PendingEvents, count: Int)](), [MailEvent]())
         for entry in entries where stored.count < WebhookRound.maximumEvents {

@@ -67,7 +67,7 @@ private final class TrackingService: HTTPService {
         ),
     ]
 
-    private static var notYet: HTTPResponse { .text("Please try again in a minute.\n", status: 503) }
+    private static var tryLaterResponse: HTTPResponse { .text("Please try again in a minute.\n", status: 503) }
 
     let settings: Mutex<Configuration.Tracking>
     private let services: NodeServices
@@ -99,16 +99,16 @@ private final class TrackingService: HTTPService {
         }
         // A node with a new disk has no tracking keys until it has replicated them from the other nodes.
         guard let events = known.withLock({ $0 }), let keys = events.trackingKeys.keys, !keys.isEmpty else {
-            return TrackingService.notYet
+            return TrackingService.tryLaterResponse
         }
         // Balancers must check this instead of the admin API's `/readyz`, because redirects work even without a majority.
         if request.path == "/healthz" {
-            if events.trackingKeys.isFetching { return TrackingService.notYet }
+            if events.trackingKeys.isFetching { return TrackingService.tryLaterResponse }
             return clients.isDraining ? .readiness("draining\n", status: 404) : .readiness("ok\n", status: 200)
         }
         guard let token = keys.token(at: request.path) else {
             return events.trackingKeys.isComplete || !keys.lacksKey(for: request.path)
-                ? .text("This link is not valid.\n", status: 404) : TrackingService.notYet
+                ? .text("This link is not valid.\n", status: 404) : TrackingService.tryLaterResponse
         }
         switch (token.kind, request.method) {
         case (.open, "GET"):
@@ -141,7 +141,7 @@ private final class TrackingService: HTTPService {
             if isCurrent, since?.origin == .complaint { return await page(.complained, token, request) }
             // Refuse to resubscribe while this node's store is stale, because it may be missing a complaint.
             if isUndo, !isCurrent { return await page(.unavailable, token, request) }
-            let optOut = OptOut(.recipient, at: Clock.wall()).following(since)
+            let optOut = OptOut(.recipient, at: Clock.wall()).merged(since)
             let isChange = isUndo ? since != nil : optOut != since
             let mustWrite = isChange || !isCurrent
             let outcome = try await events.unsubscriptions.change(
@@ -190,7 +190,7 @@ private final class TrackingService: HTTPService {
         if token.kind != .unsubscribe { event.machine = Visitor(userAgent: event.userAgent).rawValue }
         if settings.withLock({ $0.storeAddresses }) {
             // Without `http.trustedProxies`, treat any peer as a load balancer and use the last `X-Forwarded-For` address.
-            let trustsAnyPeer = services.process.presentConfiguration.trustedProxies.isEmpty
+            let trustsAnyPeer = services.process.currentConfiguration.trustedProxies.isEmpty
             let forwarded = request.header("X-Forwarded-For")?.split(bytes: ",").last.flatMap {
                 trustsAnyPeer ? IPAddress(client: $0.trimmingScalars { $0 == " " }) : nil
             }

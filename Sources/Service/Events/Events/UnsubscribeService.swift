@@ -109,7 +109,7 @@ package struct UnsubscribeService: Service {
                 }
                 if isAdding { try Parse.rejectPattern(entry.address, remedy: "give each address") }
                 let subject = try Unsubscription(entry)
-                entries[subject] = OptOut(origin, at: entry.time ?? now).following(entries[subject])
+                entries[subject] = OptOut(origin, at: entry.time ?? now).merged(entries[subject])
                 if !isAdding, let former = subject.formerEntry(spelled: entry.address) {
                     entries[former] = entries[subject]
                 }
@@ -121,7 +121,7 @@ package struct UnsubscribeService: Service {
         let present = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
             try await events.unsubscriptions.find(all)
         }
-        let all = entries.map { (subject: $0.key, optOut: $0.value.following(present[$0.key])) }
+        let all = entries.map { (subject: $0.key, optOut: $0.value.merged(present[$0.key])) }
         let changed = all.filter { present[$0.subject] != (isAdding ? $0.optOut : nil) }
         (change.changed, change.unchanged) = (
             changed.count, max(0, asked.unsubscribes.count - change.refused.count - changed.count)

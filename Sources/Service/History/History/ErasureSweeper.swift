@@ -12,10 +12,10 @@ internal import Synchronization
 ///
 /// The sweep needs only address hashes, so the same code handles a command, an erasure that the node missed, and crash recovery.
 package final class ErasureSweeper: Sendable {
-    private static let poll = 0.25
+    private static let pollInterval = 0.25
     private static let pauseAfterFailure = 30.0
     /// How long a sweep waits for the journals before it restarts to include newer erasures, which would otherwise be delayed.
-    private static let patience = Duration.seconds(5)
+    private static let journalTimeout = Duration.seconds(5)
     /// Backoff limits for repeating compaction requests, which can be lost or reach a node that no longer owns the journal.
     private static let requestPauses = Duration.seconds(2)...Duration.seconds(60)
 
@@ -61,9 +61,9 @@ package final class ErasureSweeper: Sendable {
         try await SenderLog(services).applyErasures()
         // Before version 2 journals cannot be compacted, which `baton erase` reports.
         if await services.state.status().versions.mayWrite(2) {
-            let patientUntil = Clock.instant() + ErasureSweeper.patience
+            let patientUntil = Clock.instant() + ErasureSweeper.journalTimeout
             func waitToRetry() async -> Bool {
-                await sleeper.sleep(seconds: ErasureSweeper.poll)
+                await sleeper.sleep(seconds: ErasureSweeper.pollInterval)
                 return !Task.isCancelled && (Clock.instant() < patientUntil || history.erasures.unswept == due)
             }
             let time = WallTime(milliseconds: latest)

@@ -18,7 +18,7 @@ package final class HistoryReplicator: Sendable {
     private static let pauses = Duration.seconds(1)...Duration.seconds(30)
 
     /// The inputs of a round other than the history files. A change makes the last round's result stale.
-    private struct Situation: Equatable {
+    private struct RoundInputs: Equatable {
         var members: [String]
         var quarantines: Int
         var restores: Int
@@ -27,7 +27,7 @@ package final class HistoryReplicator: Sendable {
     private struct State {
         var progress = HistoryProgress()
         /// The situation in which the last completed round ran.
-        var situation: Situation?
+        var lastInputs: RoundInputs?
     }
 
     private let services: NodeServices
@@ -42,9 +42,9 @@ package final class HistoryReplicator: Sendable {
 
     /// The copying progress. If the situation has changed since the last complete round, reports `comparing` and starts a round.
     package func progress(_ members: [Membership.Member], _ history: HistoryFollower) -> HistoryProgress {
-        let situation = self.situation(members, history)
+        let situation = self.roundInputs(members, history)
         return state.withLock { state in
-            guard state.progress.state == .complete, state.situation != situation else { return state.progress }
+            guard state.progress.state == .complete, state.lastInputs != situation else { return state.progress }
             sleeper.wake()
             return HistoryProgress()
         }
@@ -56,9 +56,9 @@ package final class HistoryReplicator: Sendable {
         sleeper.wake()
     }
 
-    private func situation(_ members: [Membership.Member], _ history: HistoryFollower) -> Situation {
+    private func roundInputs(_ members: [Membership.Member], _ history: HistoryFollower) -> RoundInputs {
         // A restarted peer may offer history that it did not offer before: it may have been upgraded or reconfigured.
-        Situation(
+        RoundInputs(
             members: members.map { "\($0.status.replica) \($0.isReachable) \($0.status.incarnation ?? 0)" },
             quarantines: history.condition.quarantines, restores: restores.load(ordering: .relaxed))
     }
@@ -99,9 +99,9 @@ package final class HistoryReplicator: Sendable {
     private func runRound(_ history: HistoryFollower, _ copying: inout HistoryCopying) async -> Bool {
         let facts = await services.state.facts()
         let members = await services.otherNodes()
-        let situation = self.situation(members, history)
+        let situation = self.roundInputs(members, history)
         let isNew = state.withLock { state in
-            guard state.situation != situation else { return false }
+            guard state.lastInputs != situation else { return false }
             if state.progress.state == .complete { state.progress = HistoryProgress() }
             return true
         }
@@ -123,7 +123,7 @@ package final class HistoryReplicator: Sendable {
                 return true
             }
             let last = state.withLock { state in
-                defer { (state.progress, state.situation) = (HistoryProgress(state: .complete), situation) }
+                defer { (state.progress, state.lastInputs) = (HistoryProgress(state: .complete), situation) }
                 return state.progress
             }
             if last.state == .copying { log.log("history-copied", .info, [.init("rows", "\(last.copiedRows)")]) }

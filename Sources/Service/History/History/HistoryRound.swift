@@ -15,7 +15,7 @@ struct HistoryRound: Sendable {
 
     private let services: NodeServices
     private let history: HistoryFollower
-    private let me: String
+    private let localNode: String
     let condition: HistoryCondition
     /// The peers in this round. Excludes peers that are down, keep no history, or run a release that cannot copy history.
     private var peers: [String: Membership.Member] = [:]
@@ -26,7 +26,7 @@ struct HistoryRound: Sendable {
     ) async throws(ServiceError) {
         self.services = services
         self.history = history
-        self.me = me
+        self.localNode = me
         condition = history.condition
         var overviews = [me: try await history.overview().fromHistory()]
         let request = Endpoints.historyOverview.request()
@@ -58,7 +58,7 @@ struct HistoryRound: Sendable {
 
     private func segments(of day: Int, on node: String) async -> Result<Segments, ServiceError> {
         do throws(ServiceError) {
-            guard node == me else {
+            guard node == localNode else {
                 return .success(try await ask(node, Endpoints.historySegments.query(.day, "\(day)")))
             }
             let own = await history.export { files throws(DatabaseError) in try files.segments(of: day) }

@@ -96,8 +96,8 @@ package struct HistoryService: Sendable {
         let rows = answer.mail.filter { open.contains($0.state) }.map { "\($0.id).\($0.index)" }
         guard !rows.isEmpty else { return }
         var newest = try await history.find(named: rows)
-        for start in stride(from: 0, to: rows.count, by: Self.rowsAtOnce) {
-            let some = rows[start...].prefix(Self.rowsAtOnce)
+        for start in stride(from: 0, to: rows.count, by: Self.rowsPerRequest) {
+            let some = rows[start...].prefix(Self.rowsPerRequest)
             // Nodes of 0.3.0 read `rows` only if `ids` is present.
             let ids = Set(some.map { $0.prefix(ULID.textSize) })
             let peers = await services.gather(
@@ -112,7 +112,7 @@ package struct HistoryService: Sendable {
         }
     }
 
-    private static let rowsAtOnce = 1000
+    private static let rowsPerRequest = 1000
 
     /// The id of the message in the history that has this prefix; nil if none has. Throws if several match.
     package func finishedMessage(_ prefix: String) async throws(ServiceError) -> ULID? {

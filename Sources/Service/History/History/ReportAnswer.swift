@@ -114,8 +114,8 @@ extension ReportAnswer.Row {
             p95Seconds = sums.delays.quantile(0.95).inSeconds
             if isShared { delays = sums.delays.filled.flatMap { [UInt64($0.bucket), $0.count] } }
         }
-        describe(sums.noted)
-        if isShared, !sums.noted.isEmpty { noted = sums.noted }
+        describe(sums.noteCounts)
+        if isShared, !sums.noteCounts.isEmpty { noted = sums.noteCounts }
     }
 
     private mutating func describe(_ counts: NoteCounts) {
@@ -162,7 +162,7 @@ extension ReportAnswer.Row {
         sums.complained = complained
         sums.suppressed = suppressed
         sums.cancelled = cancelled
-        sums.noted.add(noted ?? NoteCounts())
+        sums.noteCounts.add(noted ?? NoteCounts())
         let pairs = delays ?? []
         for index in stride(from: 0, to: pairs.count - 1, by: 2) {
             sums.delays.add(pairs[index + 1], inBucket: Int(truncatingIfNeeded: pairs[index]))

@@ -33,7 +33,7 @@ extension HistoryService {
         let known = [try await extentHere(since: earliest, until: query.until)] + others
         query.nodes = known.filter { $0.positions?.isEmpty == false || $0.since != nil }.map(\.node).sorted()
         if query.nodes.isEmpty { query.nodes = [known[0].node] }
-        query.counters = Self.counters(known, query)
+        query.counters = Self.countingNodes(known, query)
         var answer = try await ask(query)
         answer.remembered = known.compactMap(\.since).min()
         answer.damaged = FindAnswer.union(known.map(\.damaged))
@@ -52,7 +52,7 @@ extension HistoryService {
     }
 
     /// Assigns a counting node to each segment for which the default, its first replica in `query.nodes`, is unsuitable.
-    private static func counters(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
+    private static func countingNodes(_ answers: [HistoryAnswer], _ query: ReportQuery) -> [String: String] {
         var holders: [String: [(node: String, position: MailHistory.Position)]] = [:]
         for answer in answers {
             for (segment, position) in answer.positions ?? [:] {
@@ -78,7 +78,7 @@ extension HistoryService {
     private func ask(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         var sums = ReportSums()
         var silent: Set<String> = []
-        // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
+        // Split the query: a request between nodes is limited to 256 KiB, and each entry of `countingNodes` takes up to 100 bytes.
         for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, to: &sums)) }
         var answer = ReportAnswer(query, sums, isShared: false)
         answer.silent = silent.sorted()
@@ -112,7 +112,7 @@ extension HistoryService {
             for cause in answer.causes {
                 var found = Sums()
                 (found.deferred, found.bounced, found.example) = (cause.deferred, cause.bounced, cause.example)
-                found.noted[.resent] = cause.resent ?? 0
+                found.noteCounts[.resent] = cause.resent ?? 0
                 sums.causes[cause.cause, default: Sums()].add(found)
             }
         }
@@ -161,7 +161,8 @@ extension ReportAnswer {
         causes = sums.causes.map {
             Cause(
                 cause: $0.key, deferred: $0.value.deferred, bounced: $0.value.bounced,
-                resent: $0.value.noted[.resent] > 0 ? $0.value.noted[.resent] : nil, example: $0.value.example)
+                resent: $0.value.noteCounts[.resent] > 0 ? $0.value.noteCounts[.resent] : nil, example: $0.value.example
+            )
         }
         func size(_ cause: Cause) -> Int { cause.deferred + cause.bounced + (cause.resent ?? 0) }
         causes.sort { (size($0), $1.cause) > (size($1), $0.cause) }

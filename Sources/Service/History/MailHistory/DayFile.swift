@@ -31,7 +31,7 @@ final class DayFile {
     private typealias Entry = RowWriter.Entry
 
     /// The maximum number of unfinished rows that are cached, so that their outcomes need no lookup in the file.
-    private static let keptRows = 4000
+    private static let maximumCachedRows = 4000
 
     let day: Int
     private let database: Database
@@ -40,9 +40,9 @@ final class DayFile {
     private var notes: NoteWriter
     private var journals: [JournalID: JournalEntry] = [:]
     /// The journal whose frame is being read.
-    private var present: (id: JournalID, entry: JournalEntry)?
+    private var currentJournal: (id: JournalID, entry: JournalEntry)?
     /// The highest key in the file.
-    private var newest = Int64.min
+    private var highestKey = Int64.min
     /// Reads and writes share one transaction, because each separate query would lock the file again.
     private var isInTransaction = false
     /// The number of consecutive commits that had no change for this file.
@@ -76,7 +76,7 @@ final class DayFile {
         notes = try NoteWriter(database, classifier)
         var newest: Int64?
         try database.run("SELECT max(key) FROM mail") { if !$0.isNull(0) { newest = $0.integer(0) } }
-        self.newest = newest ?? .min
+        self.highestKey = newest ?? .min
     }
 
     /// Creates the tables and upgrades files from older releases. Those releases can still use the upgraded file.
@@ -135,7 +135,7 @@ final class DayFile {
     /// Marks a frame as read and attributes the following changes to its journal. Returns false if it was read before.
     func begin(frame number: UInt64, of id: JournalID, nodes: [String]) throws(DatabaseError) -> Bool {
         try enter(id)
-        guard let entry = present?.entry else { return false }
+        guard let entry = currentJournal?.entry else { return false }
         guard number > entry.frames else { return false }
         entry.frames = number
         entry.isChanged = true
@@ -150,7 +150,7 @@ final class DayFile {
 
     private func enter(_ journal: JournalID) throws(DatabaseError) {
         if !isInTransaction { try beginTransaction() }
-        if present?.id != journal { present = (journal, try entry(of: journal)) }
+        if currentJournal?.id != journal { currentJournal = (journal, try entry(of: journal)) }
     }
 
     private func entry(of journal: JournalID) throws(DatabaseError) -> JournalEntry {
@@ -178,8 +178,8 @@ final class DayFile {
     func row(_ id: MessageID, _ recipient: UInt32) throws(DatabaseError) -> MailRow? {
         if let entry = rows[RowID(id: id, recipient: recipient)] { return entry.row }
         // An index that exceeds 16 bits would find the row of another recipient.
-        guard recipient <= UInt16.max, RowKey(id, recipient).value <= newest else { return nil }
-        for place in 0..<RowKey.places {
+        guard recipient <= UInt16.max, RowKey(id, recipient).value <= highestKey else { return nil }
+        for place in 0..<RowKey.collisionSlots {
             var found: MailRow?
             var isOther = false
             select.bind(1, .integer(RowKey(id, recipient, place: place).value))
@@ -198,12 +198,12 @@ final class DayFile {
     }
 
     /// Adds a new row. The caller must have checked with `row` that it does not exist.
-    func add(_ row: MailRow) { markChanged(of: keep(row, isNew: true)) }
+    func add(_ row: MailRow) { markChanged(of: cache(row, isNew: true)) }
 
     /// Changes a row if it exists. `body` returns whether the row must be written.
     func change(_ id: MessageID, _ recipient: UInt32, _ body: (inout MailRow) -> Bool) throws(DatabaseError) {
         var entry = rows[RowID(id: id, recipient: recipient)]
-        if entry == nil, let stored = try row(id, recipient) { entry = keep(stored, isNew: false) }
+        if entry == nil, let stored = try row(id, recipient) { entry = cache(stored, isNew: false) }
         if let entry, body(&entry.row) { markChanged(of: entry) }
     }
 
@@ -229,7 +229,7 @@ final class DayFile {
         // Commit first, because the row's key is known only once the row is written.
         try commit()
         try enter(complaint)
-        for place in 0..<RowKey.places {
+        for place in 0..<RowKey.collisionSlots {
             try database.run(
                 "INSERT OR REPLACE INTO complaint_marks SELECT key, ? FROM mail WHERE key = ? AND id = ?",
                 [
@@ -240,21 +240,21 @@ final class DayFile {
         }
     }
 
-    private func keep(_ row: MailRow, isNew: Bool) -> Entry {
+    private func cache(_ row: MailRow, isNew: Bool) -> Entry {
         let entry = Entry(row, isNew: isNew)
         rows[RowID(id: row.id, recipient: row.recipient)] = entry
         return entry
     }
 
     private func markChanged(of entry: Entry) {
-        entry.journal = present?.entry.key ?? 0
+        entry.journal = currentJournal?.entry.key ?? 0
         guard !entry.isChanged else { return }
         entry.isChanged = true
         changed.append((RowKey(entry.row.id, entry.row.recipient).value, entry))
     }
 
     func count(_ key: SumKey, _ change: (inout Sums) -> Void) {
-        guard let journal = present?.entry else { preconditionFailure("counted before a frame began") }
+        guard let journal = currentJournal?.entry else { preconditionFailure("counted before a frame began") }
         change(&journal.sums[key, default: Sums()])
     }
 
@@ -300,7 +300,7 @@ final class DayFile {
         try writer.write(entries)
         try notes.recount(entries)
         for (_, entry) in changed { (entry.isNew, entry.isChanged) = (false, false) }
-        if let last = changed.last { newest = max(newest, last.key) }
+        if let last = changed.last { highestKey = max(highestKey, last.key) }
         for entry in journals.values where entry.isChanged {
             for (key, sums) in entry.sums { try database.add(sums, key, journal: entry.key) }
             entry.sums = [:]
@@ -312,13 +312,13 @@ final class DayFile {
         try database.run("COMMIT")
         isInTransaction = false
         changed = []
-        keepUnfinished()
+        evictFinishedRows()
     }
 
-    private func keepUnfinished() {
+    private func evictFinishedRows() {
         let unfinished = rows.filter { !$0.value.row.state.isFinal }
         rows.removeAll(keepingCapacity: true)
-        if unfinished.count <= DayFile.keptRows { for (id, entry) in unfinished { rows[id] = entry } }
+        if unfinished.count <= DayFile.maximumCachedRows { for (id, entry) in unfinished { rows[id] = entry } }
     }
 
     /// Records a spam complaint. Only one node receives the report, so it is not counted under a journal.

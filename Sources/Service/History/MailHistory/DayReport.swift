@@ -13,8 +13,8 @@ struct DayReport {
     private let file: HistoryFile
     private let query: ReportQuery
     private let hasNotes: Bool
-    /// The origin node of each segment that this node counts, by journal key. `own` is for mail, `ownComplaints` for complaints.
-    private var own: [Int64: String] = [:]
+    /// The origin node of each segment that this node counts, by journal key. `countedSegments` is for mail, `ownComplaints` for complaints.
+    private var countedSegments: [Int64: String] = [:]
     private var ownComplaints: [Int64: String]
 
     /// - Parameter me: This node's name. The node counts the segments that `query.counters` assigns to it, and each unassigned
@@ -34,12 +34,12 @@ struct DayReport {
             if nodes.last == MailHistory.complaintsMark {
                 ownComplaints[row.integer(0)] = origin
             } else {
-                own[row.integer(0)] = origin
+                countedSegments[row.integer(0)] = origin
             }
         }
     }
 
-    private var isOwn: String { "journal IN (\(own.keys.map(String.init).joined(separator: ",")))" }
+    private var isOwn: String { "journal IN (\(countedSegments.keys.map(String.init).joined(separator: ",")))" }
 
     func sums() throws(DatabaseError) -> ReportSums {
         var report = query.usesTags ? ReportSums() : try totals()
@@ -60,18 +60,20 @@ struct DayReport {
                 "SELECT hour, provider, upstream, user, \(columns) FROM \(table) WHERE hour BETWEEN ? AND ?",
                 [.integer(query.since.milliseconds / 3_600_000), .integer((query.until.milliseconds - 1) / 3_600_000)]
             ) { row in
-                guard let origin = origins[row.integer(5)], case let key = SumKey(row), query.takes(key) else { return }
+                guard let origin = origins[row.integer(5)], case let key = SumKey(row), query.includes(key) else {
+                    return
+                }
                 let found = sums(row)
                 if !key.cause.isEmpty { report.causes[key.cause, default: Sums()].add(found) }
                 if !query.needsRows { report.groups[query.group(key, origin), default: Sums()].add(found) }
             }
         }
-        try add("cause, journal, \(Sums.columns)", from: "sums", own) { row in
+        try add("cause, journal, \(Sums.columns)", from: "sums", countedSegments) { row in
             var sums = Sums(row, from: 6)
-            if query.reportingUpstreams.contains(row.text(2)) { sums.noted[.confirmable] = sums.delivered }
+            if query.reportingUpstreams.contains(row.text(2)) { sums.noteCounts[.confirmable] = sums.delivered }
             return sums
         }
-        try add("cause, journal, counts, example", from: "note_sums", own) { row in
+        try add("cause, journal, counts, example", from: "note_sums", countedSegments) { row in
             var sums = Sums(NoteCounts(encoded: row.blob(6)))
             sums.example = row.text(7)
             return sums
@@ -126,7 +128,7 @@ struct DayReport {
             case .cancelled: sums.cancelled = count
             case .waiting, .deferred, .held: break
             }
-            if query.reportingUpstreams.contains(upstream) { sums.noted[.confirmable] = sums.delivered }
+            if query.reportingUpstreams.contains(upstream) { sums.noteCounts[.confirmable] = sums.delivered }
             add(sums, upstream, row)
             for one in Contribution.decode(row.blob(8)) {
                 var counts = NoteCounts()

@@ -15,12 +15,12 @@ package final class MailHistory: Sendable {
     }
 
     /// Totals are kept for 13 months (in days), so that a month can be compared with the same month of the previous year.
-    package static let sumsFor = 397
+    package static let totalsRetentionDays = 397
     /// The time limit of a search.
     private static let timeout = Duration.seconds(5)
 
     let directory: String
-    let me: String
+    let localNode: String
     package let erasures: Erasures
     /// Held while a query has a file open and while a file is replaced, because SQLite finds a file's WAL by name.
     let fileLock = Mutex(())
@@ -31,7 +31,7 @@ package final class MailHistory: Sendable {
     /// - Parameter cluster: The cluster name, which is needed to read erasures that were stored without a key.
     package init(directory: String, node: String, cluster: String = "") {
         self.directory = directory
-        me = node
+        localNode = node
         erasures = Erasures(path: "\(directory)/\(Erasures.fileName)", cluster: cluster)
     }
 
@@ -67,8 +67,8 @@ package final class MailHistory: Sendable {
         return try files().map(\.day).filter(range.contains)
     }
 
-    package func find(_ query: MailQuery) throws(DatabaseError) -> MailFindings {
-        var findings = MailFindings()
+    package func find(_ query: MailQuery) throws(DatabaseError) -> MailSearchResult {
+        var findings = MailSearchResult()
         let began = ContinuousClock.now
         for day in try days(from: query.since, to: query.until) {
             if let ids = query.ids,
@@ -137,7 +137,7 @@ package final class MailHistory: Sendable {
         var report = ReportSums()
         for day in try days(from: query.since, to: query.until) {
             let sums = try read(day) { file, database throws(DatabaseError) in
-                try DayReport(database, file, query, me: me).sums()
+                try DayReport(database, file, query, me: localNode).sums()
             }
             if let sums { report.add(sums) }
         }

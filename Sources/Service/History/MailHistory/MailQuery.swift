@@ -36,7 +36,7 @@ package struct MailQuery: Hashable, Sendable {
 }
 
 /// The results of a search, newest first.
-package struct MailFindings: Hashable, Sendable {
+package struct MailSearchResult: Hashable, Sendable {
     package var rows: [MailRow] = []
     /// Set if the search timed out. Mail older than this time was not searched.
     package var endedAt: WallTime?
@@ -167,7 +167,7 @@ struct DaySearch {
         if let ids = query.ids {
             add("id BETWEEN ? AND ?", .blob(ids.lowerBound.bytes), .blob(ids.upperBound.bytes))
             let keys = query.recipients.flatMap { recipient in
-                (0..<RowKey.places).map { RowKey(MessageID(ids.lowerBound), recipient, place: $0).value }
+                (0..<RowKey.collisionSlots).map { RowKey(MessageID(ids.lowerBound), recipient, place: $0).value }
             }
             if keys.isEmpty {
                 addTimes(from: ids.lowerBound.time, to: ids.upperBound.time, add)

@@ -125,7 +125,7 @@ package struct ReportSums: Hashable, Sendable {
 }
 
 extension ReportQuery {
-    func takes(_ key: SumKey) -> Bool {
+    func includes(_ key: SumKey) -> Bool {
         if let provider, key.provider != provider { return false }
         // Acceptances have no upstream, because none was chosen yet, so this filter excludes them.
         if let upstream, key.upstream != upstream { return false }

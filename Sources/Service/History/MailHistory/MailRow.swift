@@ -86,8 +86,8 @@ package struct MailRow: Hashable, Sendable {
 /// A key has 27 bits for the millisecond of the day, 20 random bits from the message id and 16 for the recipient's index. If two
 /// messages have the same first 47 bits, the later one gets the next free key.
 struct RowKey: Hashable {
-    static let places = 8
-    private static let chanceBits: Int64 = 20
+    static let collisionSlots = 8
+    private static let randomBitCount: Int64 = 20
     private static let recipientBits: Int64 = 16
     static let day: Int64 = 86_400_000
 
@@ -98,13 +98,13 @@ struct RowKey: Hashable {
         let chance = Int64(truncatingIfNeeded: low ^ low >> 20 ^ low >> 40 ^ id.ulid.high << 4) + Int64(place)
         let millisecond = RowKey.millisecond(id.ulid.time)
         value =
-            (millisecond << RowKey.chanceBits | chance & (1 << RowKey.chanceBits - 1)) << RowKey.recipientBits
+            (millisecond << RowKey.randomBitCount | chance & (1 << RowKey.randomBitCount - 1)) << RowKey.recipientBits
             | Int64(recipient & 0xffff)
     }
 
     /// The lowest key for this millisecond.
     static func first(at time: WallTime) -> Int64 {
-        millisecond(time) << (chanceBits + recipientBits)
+        millisecond(time) << (randomBitCount + recipientBits)
     }
 
     /// Days since 1970.

@@ -155,7 +155,7 @@ extension Sums {
     /// The correction that these counts make to the totals from the journals.
     init(_ counts: NoteCounts) {
         self.init()
-        noted = counts
+        noteCounts = counts
         delivered = -counts[.undoneByBounce] - counts[.undoneByResend]
         (bounced, deferred) = (counts[.bounced], counts[.deferred])
     }

@@ -26,14 +26,14 @@ struct NoteWriter {
     private let database: Database
     private let classifier: RowClassifier
     /// The highest message id that has a note. Newer messages need no lookup.
-    private var newest = ULID.zero
+    private var highestNotedID = ULID.zero
     private var changed: Set<MailNote.Subject> = []
     /// Set to false while storing rows that the totals may already include.
     var updatesTotals = true
 
     init(_ database: Database, _ classifier: RowClassifier) throws(DatabaseError) {
         (self.database, self.classifier) = (database, classifier)
-        try database.run("SELECT max(message) FROM notes") { newest = ULID(bytes: $0.blob(0)) }
+        try database.run("SELECT max(message) FROM notes") { highestNotedID = ULID(bytes: $0.blob(0)) }
     }
 
     mutating func add(_ note: MailNote, on subject: MailNote.Subject) throws(DatabaseError) {
@@ -44,13 +44,13 @@ struct NoteWriter {
             ON CONFLICT DO UPDATE SET happened = ?6, host = ?10, source = ?11, node = ?12 WHERE node = '' AND ?12 <> ''
             """, [.blob(subject.message.ulid.bytes), .text(subject.address)] + note.values)
         if database.changes > 0 { changed.insert(subject) }
-        newest = max(newest, subject.message.ulid)
+        highestNotedID = max(highestNotedID, subject.message.ulid)
     }
 
     /// Updates the note totals for recipients with new notes and for `written`, whose rows must be in the file already.
     mutating func recount(_ written: [RowWriter.Entry]) throws(DatabaseError) {
-        if newest != .zero {
-            for entry in written where entry.row.id.ulid <= newest { changed.insert(entry.row.noteSubject) }
+        if highestNotedID != .zero {
+            for entry in written where entry.row.id.ulid <= highestNotedID { changed.insert(entry.row.noteSubject) }
         }
         var totals: [Int64: [SumKey: (counts: NoteCounts, example: String)]] = [:]
         func count(_ contributions: [Contribution], of row: MailRow, in journal: Int64, times factor: Int) {

@@ -101,7 +101,7 @@ struct RowWriter {
     /// Writes one row, trying its possible keys in turn, since another message may occupy the first.
     private mutating func write(_ entry: Entry, with statement: Database.Statement) throws(DatabaseError) {
         try bind(entry, to: statement, after: 0)
-        for place in 0..<RowKey.places {
+        for place in 0..<RowKey.collisionSlots {
             let key = RowKey(entry.row.id, entry.row.recipient, place: place).value
             statement.bind(1, .integer(key))
             try database.run(statement)
@@ -116,7 +116,7 @@ struct RowWriter {
     }
 
     private func delete(_ row: MailRow) throws(DatabaseError) {
-        for place in 0..<RowKey.places {
+        for place in 0..<RowKey.collisionSlots {
             try database.run(
                 "DELETE FROM mail WHERE key = ? AND id = ?",
                 [.integer(RowKey(row.id, row.recipient, place: place).value), .blob(row.id.ulid.bytes)])

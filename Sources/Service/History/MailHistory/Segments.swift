@@ -61,7 +61,7 @@ extension MailHistory {
                 INSERT INTO journals VALUES (?, randomblob(16), ?, ?)
                 ON CONFLICT (key) DO UPDATE SET frames = excluded.frames
                 """,
-                [key, .integer(count), .text("\(me) \(MailHistory.complaintsMark)")])
+                [key, .integer(count), .text("\(localNode) \(MailHistory.complaintsMark)")])
         }
     }
 }

@@ -24,7 +24,7 @@ package struct Sums: Hashable, Sendable {
     package var suppressed = 0
     package var cancelled = 0
     package var complained = 0
-    package var noted = NoteCounts()
+    package var noteCounts = NoteCounts()
     /// The times from acceptance to delivery.
     package var delays = Histogram()
     /// The latest reply with this cause.
@@ -43,7 +43,7 @@ package struct Sums: Hashable, Sendable {
         suppressed += other.suppressed
         cancelled += other.cancelled
         complained += other.complained
-        noted.add(other.noted)
+        noteCounts.add(other.noteCounts)
         if other.delays.count > 0 { delays.merge(other.delays) }
         if !other.example.isEmpty { example = other.example }
     }

@@ -43,7 +43,7 @@ extension MailHistory {
         for file in try files().reversed() {
             do throws(DatabaseError) {
                 guard file.hasMessages else {
-                    guard file.day < today - MailHistory.sumsFor else { continue }
+                    guard file.day < today - MailHistory.totalsRetentionDays else { continue }
                     try changeFiles { () throws(DatabaseError) in try HistoryFile.remove(file.path) }
                     continue
                 }

@@ -3,10 +3,10 @@ package import MailHistory
 /// Sends audit entries to the other nodes directly: before cluster version 3, and if this node cannot write its store.
 extension NodeServices {
     func sendToPeers(_ entry: AuditEntry, _ lists: [AuditedMessages]) async {
-        _ = await gather(Endpoints.storeAudit, [entry], timeout: PeerTimeout.glance)
+        _ = await gather(Endpoints.storeAudit, [entry], timeout: PeerTimeout.quickQuery)
         // A slow peer must not hold up the response. It fetches the remaining lists later.
         let deadline = ContinuousClock.now + .seconds(3)
-        for list in lists where ContinuousClock.now < deadline { _ = await send(list, timeout: PeerTimeout.glance) }
+        for list in lists where ContinuousClock.now < deadline { _ = await send(list, timeout: PeerTimeout.quickQuery) }
     }
 
     /// Sends a list of audited messages to the other nodes, and returns those that did not store it.

@@ -99,9 +99,9 @@ final class Deliveries {
     }
 
     /// The client certificates that are presented to upstreams.
-    var certificates: [ShownCertificate] {
+    var certificates: [PresentedCertificate] {
         routes.values.sorted { $0.upstream.name < $1.upstream.name }.compactMap { route in
-            route.tls.client?.certificate.map { ShownCertificate(loaded: $0, upstream: route.upstream.name) }
+            route.tls.client?.certificate.map { PresentedCertificate(loaded: $0, upstream: route.upstream.name) }
         }
     }
 

@@ -14,7 +14,7 @@ final class MailExchangers {
     struct Settings: Sendable {
         var dns: Configuration.DNS
         /// This relay's host names, for detecting mail loops.
-        var own: Set<String>
+        var ownHostNames: Set<String>
         /// This relay's SMTP ports, for detecting connections to itself.
         var ports: Set<UInt16>
     }
@@ -22,9 +22,9 @@ final class MailExchangers {
     /// Limits the addresses tried for one connection, because each may take the whole connect timeout.
     static let maximumAddresses = 8
     /// How long an unreachable address is tried only after all other addresses.
-    private static let silence = Duration.minutes(5)
+    private static let unreachablePeriod = Duration.minutes(5)
     private static let maximumSilent = 10_000
-    private static let fetchersAtOnce = 16
+    private static let maximumFetchers = 16
 
     private(set) var settings: Settings
     private let host: NodeHost
@@ -32,7 +32,7 @@ final class MailExchangers {
     private var check: Task<Void, Never>?
     private let policies: STSPolicies
     /// Threads for the blocking HTTPS requests that fetch MTA-STS policies.
-    private let fetchers = (0..<MailExchangers.fetchersAtOnce).map { _ in WorkThread("policies") }
+    private let fetchers = (0..<MailExchangers.maximumFetchers).map { _ in WorkThread("policies") }
     private var silent: [SocketAddress: Instant] = [:]
 
     init(_ settings: Settings, _ resolver: DNSResolver, host: NodeHost, directory: String) {
@@ -122,7 +122,7 @@ final class MailExchangers {
         }
         do throws(DNSError) {
             let answer = try await lookUp(name, .mx)
-            return MailHost.hosts(of: name, answer, own: settings.own).map { ($0, answer) }
+            return MailHost.hosts(of: name, answer, own: settings.ownHostNames).map { ($0, answer) }
         } catch {
             return .failure(DomainFailure(error))
         }
@@ -227,13 +227,13 @@ final class MailExchangers {
     // MARK: Unreachable addresses
 
     func isSilent(_ address: SocketAddress) -> Bool {
-        silent[address].map { Clock.instant() - $0 < MailExchangers.silence } ?? false
+        silent[address].map { Clock.instant() - $0 < MailExchangers.unreachablePeriod } ?? false
     }
 
     func markSilent(_ address: SocketAddress) {
         if silent.count >= MailExchangers.maximumSilent {
             let now = Clock.instant()
-            silent = silent.filter { now - $0.value < MailExchangers.silence }
+            silent = silent.filter { now - $0.value < MailExchangers.unreachablePeriod }
             if silent.count >= MailExchangers.maximumSilent { silent = [:] }
         }
         silent[address] = Clock.instant()
@@ -257,7 +257,7 @@ final class MailExchangers {
             switch await targets(at: host.name, among: hosts, of: domain, upstream) {
             case .success(let targets):
                 let addresses = targets.map { $0.address.host }.sorted().joined(separator: " ")
-                let tls = targets.first?.tls?.words ?? ""
+                let tls = targets.first?.tls?.displayText ?? ""
                 lines.append("\(host.preference) \(host.name) [\(addresses)] TLS \(tls)")
             case .failure(let failure): lines.append("\(host.preference) \(host.name): \(failure.reply)")
             }
@@ -307,7 +307,7 @@ struct TLSPolicy: Hashable, Sendable {
         return .dane
     }
 
-    var words: String { reason.isEmpty ? mode.rawValue : "\(mode.rawValue) (\(reason))" }
+    var displayText: String { reason.isEmpty ? mode.rawValue : "\(mode.rawValue) (\(reason))" }
 }
 
 extension DNSAnswer {

@@ -16,7 +16,7 @@ final class STSPolicies {
     /// The size of the cache, which includes domains without a policy.
     static let maximumDomains = 20_000
     /// How often the TXT record with the policy's current ID is queried.
-    private static let recheck = Duration.minutes(5)
+    private static let recheckInterval = Duration.minutes(5)
     /// A policy of this age is fetched again even if its ID is unchanged, so that it never gets close to expiry.
     private static let renewal = Duration.hours(24)
     /// How many fetches may wait for a thread. Any further fetch fails immediately.
@@ -57,7 +57,7 @@ final class STSPolicies {
 
     /// The domain's valid policy, if it has one. `caFile` replaces the system's certificate authorities.
     func policy(of domain: String, caFile: String?, lookUp: @escaping LookUp) async -> STSPolicy? {
-        if let entry = entries[domain], Clock.instant() - entry.checkedAt < STSPolicies.recheck {
+        if let entry = entries[domain], Clock.instant() - entry.checkedAt < STSPolicies.recheckInterval {
             return entry.policy(at: Clock.wall())
         }
         let task = refreshes[domain] ?? loop.spawnLocal { await self.renew(domain, caFile, lookUp) }
@@ -158,7 +158,7 @@ final class STSPolicies {
             // Backdate the last check, so that the first use queries the policy's ID.
             entries[fields[0]] = Entry(
                 policy: policy, id: fields[1], fetched: WallTime(milliseconds: fetched),
-                checkedAt: Clock.instant() + (Duration.zero - STSPolicies.recheck))
+                checkedAt: Clock.instant() + (Duration.zero - STSPolicies.recheckInterval))
         }
     }
 }

@@ -30,7 +30,7 @@ final class UpstreamAddresses {
     private let upstream: Upstream
     private let resolver: Resolver
     private var answers: [String: Answer] = [:]
-    private var turn = 0
+    private var rotationIndex = 0
     private let sources: [Source]
     private var nextSource = 0
 
@@ -46,7 +46,7 @@ final class UpstreamAddresses {
     func targets() async -> Result<[Target], ResolveError> {
         var targets: [Target] = []
         var failure: ResolveError?
-        turn += 1
+        rotationIndex += 1
         for text in upstream.addresses {
             if let address = SocketAddress(text), address.port != nil {
                 targets.append(UpstreamAddresses.target(address, host: address.host))
@@ -56,7 +56,7 @@ final class UpstreamAddresses {
             do throws(ResolveError) {
                 let found = try await addresses(of: host, port: port)
                 for index in found.indices {
-                    targets.append(UpstreamAddresses.target(found[(index + turn) % found.count], host: host))
+                    targets.append(UpstreamAddresses.target(found[(index + rotationIndex) % found.count], host: host))
                 }
             } catch {
                 failure = error

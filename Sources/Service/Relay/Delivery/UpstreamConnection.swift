@@ -16,7 +16,7 @@ final class UpstreamConnection {
     /// How often the task checks `deadline`, which can change while the task waits.
     private static let pollInterval = Duration.seconds(1)
     /// Above this many recipients, each reply is reported as progress, so that a long envelope is not mistaken for a stall.
-    private static let fewRecipients = 5
+    private static let progressRecipientThreshold = 5
 
     let id: ConnectionID
     let route: UpstreamRoute
@@ -37,7 +37,7 @@ final class UpstreamConnection {
     private(set) var session: ClientSession
     private(set) var connection: Connection?
     private var actions: [ClientSession.Action] = []
-    private var performing: [ClientSession.Action] = []
+    private var currentActions: [ClientSession.Action] = []
     private var isPerforming = false
     var deadline = Instant.distantFuture
     private var wantsTLS = false
@@ -45,19 +45,19 @@ final class UpstreamConnection {
     private var login: ClientExchange?
     private var secret: UpstreamRoute.Secret?
     /// Describes the last connection that was established.
-    private var opened: Opened?
+    private var opened: ConnectionDetails?
     /// Edits headers for this upstream. Each message gets its own copy of the editor.
     private(set) var headerEditor: HeaderEditor?
     private(set) var isReady = false
-    private var isOver = false
+    private var hasEnded = false
     private var isDotWithheld = false
     /// The node already knows that this connection accepts no more transactions.
     private var isEndReported = false
     private(set) var isQuitting = false
-    var assigned: [Assigned] = []
+    var assigned: [AssignedTransaction] = []
     var dialogue = DialogueRecorder()
 
-    struct Opened {
+    struct ConnectionDetails {
         var remote: String
         /// A description of the TLS session; empty for plaintext.
         var tls: String
@@ -65,7 +65,7 @@ final class UpstreamConnection {
     }
 
     /// A transaction that the node has assigned to this connection, and that has no result yet.
-    struct Assigned {
+    struct AssignedTransaction {
         let transaction: Transaction
         /// The journal's `attempt` frame is committed.
         var isCommitted = false
@@ -94,7 +94,7 @@ final class UpstreamConnection {
         let mark = Activity.begin("delivery", of: transaction.message)
         defer { mark.end() }
         injectTrap(at: "delivery", ifNamedIn: transaction.request.recipients.map(\.bytes))
-        assigned.append(Assigned(transaction: transaction))
+        assigned.append(AssignedTransaction(transaction: transaction))
         var request = transaction.request
         request.downgrade(for: session.capabilities)
         request.size? += UInt64(head(of: transaction).count + (headerEditor?.growth ?? 0))
@@ -127,7 +127,7 @@ final class UpstreamConnection {
 
     func run() async {
         await open()
-        guard isReady, let connection, let opened, !isOver else {
+        guard isReady, let connection, let opened, !hasEnded else {
             connection?.close()
             guard !isEndReported else { return }
             if direct != nil, let failure = directFailure.found {
@@ -247,18 +247,18 @@ final class UpstreamConnection {
                 helo: upstream.helo(from: usedSource) ?? hostname, tls: mode, pipelining: upstream.pipelining,
                 chunking: upstream.chunking,
                 mechanisms: route.mechanisms, sendersToCheck: sendersToCheck ?? []))
-        isOver = false
+        hasEnded = false
         failure = nil
         dialogue = DialogueRecorder()
-        if upstream.implicitTLS { dialogue.annotate(UpstreamTLS.words(opened.tls)) }
+        if upstream.implicitTLS { dialogue.annotate(UpstreamTLS.displayText(opened.tls)) }
         session.start(&actions)
         perform()
-        while !isReady, !isOver {
+        while !isReady, !hasEnded {
             if wantsTLS {
                 wantsTLS = false
                 do throws(ConnectionError) {
                     try await encrypt(opened, target)
-                    dialogue.annotate(UpstreamTLS.words(opened.tls))
+                    dialogue.annotate(UpstreamTLS.displayText(opened.tls))
                     handle(.tlsStarted)
                 } catch {
                     opened.close()
@@ -274,7 +274,7 @@ final class UpstreamConnection {
             certificateNotice: opened.tls?.peerCertificate?.notice ?? .zero,
             isVerified: opened.tls?.verified ?? false && target.tls?.isSecure ?? true, source: usedSource)
         facts.proof = target.tls?.proof ?? .nothing
-        self.opened = Opened(remote: target.remote, tls: UpstreamTLS.words(opened.tls), facts: facts)
+        self.opened = ConnectionDetails(remote: target.remote, tls: UpstreamTLS.displayText(opened.tls), facts: facts)
         guard isReady else {
             opened.close()
             let text = failure?.text ?? ""
@@ -300,12 +300,12 @@ final class UpstreamConnection {
         // Report an unresponsive peer only for a fixed upstream: with direct delivery, it is just one domain's MX host.
         var watchesSilence = direct == nil
         if watchesSilence { connection.probeWhileIdle() }
-        while !isOver {
+        while !hasEnded {
             let expiry = secret?.expiry ?? .distantFuture
             await connection.untilClosed(orAt: min(deadline, expiry, Clock.instant() + UpstreamConnection.pollInterval))
             if !connection.isOpen { receive(connection) }
-            if !isOver, Clock.instant() >= deadline { handleDeadline() }
-            if !isOver, Clock.instant() >= expiry {
+            if !hasEnded, Clock.instant() >= deadline { handleDeadline() }
+            if !hasEnded, Clock.instant() >= expiry {
                 // An upstream may reject the commands of a session whose access token has expired.
                 secret = nil
                 deliveries.host.feed(.connectionExpired(id))
@@ -324,7 +324,7 @@ final class UpstreamConnection {
     }
 
     private func receive(_ connection: Connection) {
-        while !isOver {
+        while !hasEnded {
             switch connection.receivePresent() {
             case .moved: processInput(connection)
             case .wouldBlock: return
@@ -364,7 +364,7 @@ final class UpstreamConnection {
         connection.input.consumeAll()
         perform()
         if let current = assigned.first, !current.isContentSent,
-            current.transaction.request.recipients.count > UpstreamConnection.fewRecipients
+            current.transaction.request.recipients.count > UpstreamConnection.progressRecipientThreshold
         {
             deliveries.host.feed(.transactionProgressed(id))
         }
@@ -382,14 +382,14 @@ final class UpstreamConnection {
         guard !isPerforming else { return }
         isPerforming = true
         while !actions.isEmpty {
-            swap(&actions, &performing)
-            for index in performing.indices {
+            swap(&actions, &currentActions)
+            for index in currentActions.indices {
                 // Swap the action out for a small placeholder, because reading it in place would copy it.
                 var action = ClientSession.Action.close
-                swap(&action, &performing[index])
+                swap(&action, &currentActions[index])
                 perform(action)
             }
-            performing.removeAll(keepingCapacity: true)
+            currentActions.removeAll(keepingCapacity: true)
         }
         isPerforming = false
     }
@@ -421,7 +421,7 @@ final class UpstreamConnection {
             deliveries.host.feed(.transactionEnded(id, result))
         case .failed(let failure): self.failure = failure
         case .close:
-            isOver = true
+            hasEnded = true
             // Closing the connection wakes the task, which then ends.
             connection?.close()
         }

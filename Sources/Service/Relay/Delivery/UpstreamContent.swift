@@ -7,7 +7,7 @@ internal import SMTP
 
 /// Sends a message's content, from memory or piece by piece from disk, and the final dot once the node permits it.
 extension UpstreamConnection {
-    private static let piece = 256 << 10
+    private static let chunkSize = 256 << 10
     private static let shortContent = 16 << 10
 
     /// The header field that lets the upstream's feedback events identify the message; empty if none is needed.
@@ -72,7 +72,7 @@ extension UpstreamConnection {
             }
             var done = 0
             while done < Int(run.count), index(transaction) != nil {
-                let count = min(UpstreamConnection.piece, Int(run.count) - done)
+                let count = min(UpstreamConnection.chunkSize, Int(run.count) - done)
                 let offset = run.offset + UInt64(done)
                 let files = deliveries.files
                 let piece = await deliveries.reader.run { files.read(content.journal, at: offset, count: count) }

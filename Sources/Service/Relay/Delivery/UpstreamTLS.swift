@@ -24,7 +24,7 @@ struct UpstreamTLS: Sendable {
     }
 
     /// Describes a TLS session for the operator: `TLSv1.3, TLS_AES_256_GCM_SHA384, verified`.
-    static func words(_ info: TLSInfo?) -> String {
+    static func displayText(_ info: TLSInfo?) -> String {
         guard let info else { return "" }
         let words = [
             info.protocolVersion, info.cipher, info.verified ? "verified" : "not verified",

@@ -14,7 +14,7 @@ internal import Synchronization
 final class EventCollector: @unchecked Sendable {
     private static let interval = 0.5
     /// How long a failing event store is retried before events are dropped. Uncollected journals would otherwise fill the disk.
-    private static let patience = Duration.seconds(30)
+    private static let retryPeriod = Duration.seconds(30)
 
     private unowned let host: NodeHost
     private let log: EventLog
@@ -29,7 +29,7 @@ final class EventCollector: @unchecked Sendable {
     }
 
     /// Sets whether this node has caught up with its peers' event logs, which record how far each journal has been collected. While
-    /// the node is behind, collection pauses for at most `patience`, to avoid storing events twice.
+    /// the node is behind, collection pauses for at most `retryPeriod`, to avoid storing events twice.
     func setCurrent(_ value: Bool) { isCurrent.store(value, ordering: .relaxed) }
 
     func stop() { thread.stop() }
@@ -42,7 +42,7 @@ final class EventCollector: @unchecked Sendable {
         while !Task.isCancelled {
             if isCurrent.load(ordering: .relaxed) { lastCurrent = Clock.instant() }
             var hasMore = false
-            if isCurrent.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.patience {
+            if isCurrent.load(ordering: .relaxed) || Clock.instant() - lastCurrent > EventCollector.retryPeriod {
                 let journals = await host.loop.perform { () -> [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] in
                     host.eventHost?.followWebhooks()
                     return host.isStopped ? [] : host.withNode { $0.journalsToCollect() }
@@ -93,7 +93,7 @@ final class EventCollector: @unchecked Sendable {
         guard !read.events.isEmpty else { return read.end }
         var isStoredHere = false
         while !Task.isCancelled {
-            let isOverdue = failingSince.map { Clock.instant() - $0 > EventCollector.patience } ?? false
+            let isOverdue = failingSince.map { Clock.instant() - $0 > EventCollector.retryPeriod } ?? false
             let result = await log.append(
                 isStoredHere ? [] : read.events, cursor: (id, read.end),
                 within: isOverdue ? .milliseconds(100) : .seconds(2))

@@ -23,7 +23,7 @@ struct JournalEventReader {
         var lostBytes: UInt64 = 0
     }
 
-    private struct Enough: Error {}
+    private struct StopScanning: Error {}
 
     private static let eventsPerStep = 10_000
     /// After this many failed reads at one offset, the rest of the step's frames are skipped.
@@ -68,13 +68,13 @@ struct JournalEventReader {
                         step.events += try events(of: frame, in: file, policy)
                     }
                     position = frame.end
-                    if step.events.count >= JournalEventReader.eventsPerStep { throw Enough() }
+                    if step.events.count >= JournalEventReader.eventsPerStep { throw StopScanning() }
                 })
             if scan.end < end {
                 step.failure = "journal \(journal): \(scan.damage?.description ?? "its frames end early")"
             }
         } catch {
-            if !(error is Enough) { step.failure = "\(error)" }
+            if !(error is StopScanning) { step.failure = "\(error)" }
         }
         failures = step.failure == nil ? 0 : failures + 1
         if failures >= JournalEventReader.attempts {

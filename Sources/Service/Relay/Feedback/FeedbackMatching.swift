@@ -31,7 +31,7 @@ extension FeedbackRecorder {
         for part in groups.flatMap(batch.parts) { taken.add(await recordWithPeers(part, batch)) }
         count("unmatched", at: upstream, taken.unmatched)
         if taken.unmatched == events.count {
-            proofs.recordUnmatched(events.map(\.recipient), at: upstream, Clock.instant())
+            monitor.recordUnmatched(events.map(\.recipient), at: upstream, Clock.instant())
         }
         return taken
     }
@@ -80,8 +80,8 @@ extension FeedbackRecorder {
     private func askNodes(about events: [ReportedEvent], _ batch: Batch, searches: Bool) async
         -> (matches: [(node: String, matches: [PeerFeedback.Match])], mayKnow: Bool)
     {
-        var mayKnow = state.withLock { $0.early != nil }
-        var matches = [(node: me, matches: await self.matches(events, batch, searches: searches))]
+        var mayKnow = state.withLock { $0.deliveriesDuringLoad != nil }
+        var matches = [(node: localNode, matches: await self.matches(events, batch, searches: searches))]
         var question = batch.question(.match, events)
         question.searches = searches
         let answers = await state.withLock { $0.peers }?.askAll(PeerFeedback.encode(question))
@@ -97,7 +97,7 @@ extension FeedbackRecorder {
         -> RecordingResult
     {
         let (matches, mayKnow) = await askNodes(about: events, batch, searches: searches)
-        let isShared = searches ? await state.withLock { $0.outlets }?.areReportsShared() == true : false
+        let isShared = searches ? await state.withLock { $0.callbacks }?.areReportsShared() == true : false
         var unowned: [ReportedEvent] = []
         var taken = RecordingResult()
         // A mailed report covers one transaction, so a node that sent to any of its addresses owns all of its events.
@@ -107,21 +107,21 @@ extension FeedbackRecorder {
         for (index, event) in events.enumerated() {
             let known = matches.map { ($0.node, $0.matches[index]) }
             let isOwnerPresent = hasReportOwner || known.contains { $0.1.knowledge == .own }
-            if known.contains(where: \.1.isHeard) {
+            if known.contains(where: \.1.isRecorded) {
                 taken.known += 1
             } else if !isOwnerPresent, !searches {
                 unowned.append(event)
             } else if !isOwnerPresent, known.contains(where: { $0.1.isInFlight == true }) {
                 taken.tryAgain = "the upstream has not answered the message's final dot yet"
             } else if mayKnow, !isOwnerPresent, event.isRecentTaggedBounce,
-                !isShared || FeedbackRecorder.home(known) == nil
+                !isShared || FeedbackRecorder.recordingNode(known) == nil
             {
                 taken.tryAgain = "a node that may have sent the message is not responding"
-            } else if let home = FeedbackRecorder.home(known) {
+            } else if let home = FeedbackRecorder.recordingNode(known) {
                 groups[home, default: []].append(event)
             } else if event.tag != nil {
                 // The tag identifies the message, even though no node remembers sending it.
-                groups[me, default: []].append(event)
+                groups[localNode, default: []].append(event)
             } else if mayKnow {
                 taken.tryAgain = "a node that may have sent the message is not responding"
             } else {
@@ -129,14 +129,14 @@ extension FeedbackRecorder {
             }
         }
         for (home, events) in groups.sorted(by: { $0.key < $1.key }) {
-            taken.add(home == me ? await recordHere(events, batch) : await forward(events, to: home, batch))
+            taken.add(home == localNode ? await recordHere(events, batch) : await forward(events, to: home, batch))
         }
         if !unowned.isEmpty { taken.add(await recordWithPeers(unowned, batch, searches: true)) }
         return taken
     }
 
     /// Deterministically chooses the node that records an event: the node that sent the message, or else one that has a copy.
-    private static func home(_ known: [(node: String, match: PeerFeedback.Match)]) -> String? {
+    private static func recordingNode(_ known: [(node: String, match: PeerFeedback.Match)]) -> String? {
         let owners = known.filter { $0.match.knowledge == .own }
         return (owners.isEmpty ? known.filter { $0.match.knowledge == .copy } : owners).map(\.node).min()
     }
@@ -162,7 +162,7 @@ extension FeedbackRecorder {
             let record = (found.sent?.message ?? event.tag?.message).map { batch.record(event, of: $0, found.sent) }
             return PeerFeedback.Match(
                 knowledge: found.sent.map { $0.isOwn ? .own : .copy } ?? .none,
-                isHeard: record.map(isSettled) ?? false,
+                isRecorded: record.map(isSettled) ?? false,
                 isInFlight: found.isInFlight)
         }
     }
@@ -178,7 +178,7 @@ extension FeedbackRecorder {
         switch question.verb {
         case .match:
             // Until the index is loaded, this node cannot rule out that it sent the message.
-            guard state.withLock({ $0.early == nil }) else { return nil }
+            guard state.withLock({ $0.deliveriesDuringLoad == nil }) else { return nil }
             let matches = await matches(events, batch, searches: question.searches == true)
             return PeerFeedback.encode(PeerFeedback.Answer(matches: matches))
         case .record: return PeerFeedback.encode(PeerFeedback.Answer(taken: await recordHere(events, batch)))

@@ -6,8 +6,8 @@ internal import Synchronization
 
 /// Finds feedback that does not work: events on this node's mail that are refused or match nothing, and mail that is never
 /// confirmed (`ops/docs/health.md`). Thread-safe.
-package final class FeedbackProofs: Sendable {
-    private struct Proof {
+package final class FeedbackMonitor: Sendable {
+    private struct UpstreamEvidence {
         /// Hashes of recent recipients, each in the place that its low bits give.
         var recipients = [UInt32](repeating: 0, count: 1 << 16)
         var hasMatched = false
@@ -15,10 +15,10 @@ package final class FeedbackProofs: Sendable {
         var unreported = 0
         var unreportedSince: Instant?
         /// The events that were of no use since the last one that matched.
-        var useless: (count: Int, reason: String, at: Instant)?
+        var unusableEvents: (count: Int, reason: String, at: Instant)?
 
         func knows(_ address: some Sequence<UInt8>) -> Bool {
-            let (place, hash) = Proof.key(address)
+            let (place, hash) = UpstreamEvidence.key(address)
             return recipients[place] == hash
         }
 
@@ -29,25 +29,25 @@ package final class FeedbackProofs: Sendable {
         }
     }
 
-    private static let fewestToJudge = 3
+    private static let minimumSamples = 3
     private static let searchedBytes = 16 << 10
-    private static let memory = Duration.days(1)
+    private static let evidenceLifetime = Duration.days(1)
 
-    private let proofs = Mutex<[String: Proof]>([:])
+    private let evidenceByUpstream = Mutex<[String: UpstreamEvidence]>([:])
 
     func recordDelivery(to recipient: [UInt8], by upstream: String, at now: Instant) {
-        let (place, hash) = Proof.key(recipient)
+        let (place, hash) = UpstreamEvidence.key(recipient)
         update(upstream) { proof in
             proof.recipients[place] = hash
             proof.unreported += 1
-            if proof.unreported == Self.fewestToJudge { proof.unreportedSince = now }
+            if proof.unreported == Self.minimumSamples { proof.unreportedSince = now }
         }
     }
 
     /// This node has recorded a report, whichever node received it.
     func recordReport(by upstream: String, isDelivery: Bool) {
         update(upstream) { proof in
-            (proof.hasMatched, proof.useless) = (true, nil)
+            (proof.hasMatched, proof.unusableEvents) = (true, nil)
             proof.unreported = isDelivery ? 0 : max(0, proof.unreported - 1)
         }
     }
@@ -61,7 +61,7 @@ package final class FeedbackProofs: Sendable {
 
     /// Other applications may use the same account and write to the same people, so this counts only until an event has matched.
     func recordUnmatched(_ recipients: [String], at upstream: String, _ now: Instant) {
-        guard proofs.withLock({ $0[upstream]?.hasMatched }) == false else { return }
+        guard evidenceByUpstream.withLock({ $0[upstream]?.hasMatched }) == false else { return }
         countUnusableEvent(recipients.map(\.utf8), upstream, "match no message", now)
     }
 
@@ -70,16 +70,16 @@ package final class FeedbackProofs: Sendable {
     ) {
         update(upstream) { proof in
             guard addresses.contains(where: { proof.knows($0) }) else { return }
-            proof.useless = ((proof.useless?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)
+            proof.unusableEvents = ((proof.unusableEvents?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)
         }
     }
 
-    private func update(_ upstream: String, _ change: (inout Proof) -> Void) {
-        proofs.withLock { change(&$0[upstream, default: Proof()]) }
+    private func update(_ upstream: String, _ change: (inout UpstreamEvidence) -> Void) {
+        evidenceByUpstream.withLock { change(&$0[upstream, default: UpstreamEvidence()]) }
     }
 
     /// Nil stands for all upstreams.
-    func forget(_ upstream: String?) { proofs.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } } }
+    func forget(_ upstream: String?) { evidenceByUpstream.withLock { $0 = $0.filter { $0.key != upstream ?? $0.key } } }
 
     func describe(_ configuration: Configuration, in status: inout NodeStatus, at now: Instant) {
         for (index, upstream) in status.upstreams.enumerated() {
@@ -99,13 +99,15 @@ package final class FeedbackProofs: Sendable {
         }
     }
 
-    private func problem(of name: String, _ proof: Proof, patience: Duration?, _ now: Instant) -> Problem? {
+    private func problem(of name: String, _ proof: UpstreamEvidence, patience: Duration?, _ now: Instant) -> Problem? {
         let summary: String
         let advice: String
-        if let useless = proof.useless, useless.count >= Self.fewestToJudge, now - useless.at < Self.memory {
+        if let useless = proof.unusableEvents, useless.count >= Self.minimumSamples,
+            now - useless.at < Self.evidenceLifetime
+        {
             summary = "the events of \(name) on recent mail \(useless.reason)"
             advice = "compare the feedback settings of \(name) with the webhook at the provider, then: baton reload"
-        } else if let patience, let since = proof.unreportedSince, proof.unreported >= Self.fewestToJudge,
+        } else if let patience, let since = proof.unreportedSince, proof.unreported >= Self.minimumSamples,
             now - since >= patience
         {
             summary = "\(name) has confirmed none of the mail that it accepted in the last \((now - since).short)"

@@ -38,8 +38,8 @@ package struct RecordingResult: Hashable, Sendable, Codable {
 /// deduplicates events that reach several nodes. If that node is down, a node with the message in its history records the event.
 /// Events are acknowledged and passed to the `Node` only after they are in the event log, which feeds every node's history.
 package final class FeedbackRecorder: Sendable {
-    /// Callbacks that send requests to peers. Without a `PeerLine`, events are matched only against this node's messages.
-    package struct PeerLine: Sendable {
+    /// Callbacks that send requests to peers. Without a `PeerCallbacks`, events are matched only against this node's messages.
+    package struct PeerCallbacks: Sendable {
         package var askAll: @Sendable ([UInt8]) async -> (answers: [(node: String, body: [UInt8])], silent: [String])
         package var ask: @Sendable (_ node: String, [UInt8]) async -> [UInt8]?
 
@@ -52,34 +52,36 @@ package final class FeedbackRecorder: Sendable {
         }
     }
 
-    struct Outlets: Sendable {
-        var learn: @Sendable (FeedbackEvent) -> Void
+    struct NodeCallbacks: Sendable {
+        var applyFeedback: @Sendable (FeedbackEvent) -> Void
         /// Submits a bounce; returns false if it was not queued.
-        var tellSender: @Sendable (SenderNotice) async -> Bool
+        var submitBounce: @Sendable (SenderNotice) async -> Bool
         var log: @Sendable (FeedbackRecord) -> Void
         /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
         var publish: @Sendable ([MatchedReport]) async -> String?
-        var settle: @Sendable ([DeliveryClaim]) async -> [KeptVerdict]
+        var applyToKeptMail: @Sendable ([DeliveryClaim]) async -> [KeptVerdict]
         /// False while any node may run an older release, which does not replicate all of its reports.
         var areReportsShared: @Sendable () async -> Bool
     }
 
     struct State: Sendable {
         var index = SentIndex()
-        var heard = HeardEvents()
-        /// Events that are in `heard` but not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
+        var seenEvents = HeardEvents()
+        /// Events that are in `seenEvents` but not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
         var unstored: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]
         var nextPurge = Instant(nanoseconds: 0)
         /// Deliveries made while the index is being loaded; nil once it is loaded.
-        var early: [Sending]? = []
+        var deliveriesDuringLoad: [SentRecipient]? = []
         var counts: [CountKey: UInt64] = [:]
-        var peers: PeerLine?
-        var outlets: Outlets?
+        var peers: PeerCallbacks?
+        var callbacks: NodeCallbacks?
         var isStopped = false
 
-        func hasStored(_ record: FeedbackRecord) -> Bool { heard.knows(record) && !unstored.contains(EventKey(record)) }
+        func hasStored(_ record: FeedbackRecord) -> Bool {
+            seenEvents.knows(record) && !unstored.contains(EventKey(record))
+        }
     }
 
     struct EventKey: Hashable, Sendable {
@@ -95,7 +97,7 @@ package final class FeedbackRecorder: Sendable {
         var index: UInt32
     }
 
-    struct Sending: Sendable {
+    struct SentRecipient: Sendable {
         var sent: SentIndex.Sent
         var recipient: [UInt8]
         var names: [SentIndex.Name]
@@ -107,8 +109,8 @@ package final class FeedbackRecorder: Sendable {
         package var event: String
     }
 
-    package let proofs = FeedbackProofs()
-    let me: String
+    package let monitor = FeedbackMonitor()
+    let localNode: String
     let history: SentHistory
     let mail: HistoryFollower
     private let started = Clock.wall()
@@ -125,7 +127,7 @@ package final class FeedbackRecorder: Sendable {
         log: LogWriter
     ) {
         self.mail = mail
-        me = directory.replica.node
+        localNode = directory.replica.node
         lookups = WorkThread("feedback")
         reading = WorkThread("feedback-history")
         history = SentHistory(directory: directory, quarantine: quarantine, log: log)
@@ -133,8 +135,8 @@ package final class FeedbackRecorder: Sendable {
     }
 
     /// Starts loading earlier deliveries in the background.
-    func start(_ outlets: Outlets) {
-        state.withLock { $0.outlets = outlets }
+    func start(_ outlets: NodeCallbacks) {
+        state.withLock { $0.callbacks = outlets }
         reading.begin { [self] in loadRecentDeliveries() }
     }
 
@@ -149,7 +151,7 @@ package final class FeedbackRecorder: Sendable {
 
     func reload(_ new: FeedbackSettings) { settings.withLock { $0 = new } }
 
-    package func connect(to peers: PeerLine) { state.withLock { $0.peers = peers } }
+    package func connect(to peers: PeerCallbacks) { state.withLock { $0.peers = peers } }
 
     package func counts() -> [CountKey: UInt64] { state.withLock { $0.counts } }
 
@@ -160,7 +162,7 @@ package final class FeedbackRecorder: Sendable {
 
     // MARK: Sent messages
 
-    /// Whether this process made the delivery. If so, `heard` has every report on it, except those that another node recorded.
+    /// Whether this process made the delivery. If so, `seenEvents` has every report on it, except those that another node recorded.
     func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.
@@ -181,12 +183,12 @@ package final class FeedbackRecorder: Sendable {
         let names = names(
             sent, upstream: result.upstream, reply: result.reply, messageID: result.messageIDField)
         guard !names.isEmpty else { return }
-        proofs.recordDelivery(to: result.to, by: result.upstream, at: Clock.instant())
+        monitor.recordDelivery(to: result.to, by: result.upstream, at: Clock.instant())
         state.withLock { state in
-            if state.early == nil {
+            if state.deliveriesDuringLoad == nil {
                 state.index.add(sent, to: result.to, names: names)
             } else {
-                state.early?.append(Sending(sent: sent, recipient: result.to, names: names))
+                state.deliveriesDuringLoad?.append(SentRecipient(sent: sent, recipient: result.to, names: names))
             }
         }
     }
@@ -227,8 +229,10 @@ package final class FeedbackRecorder: Sendable {
             if !names.isEmpty { index.add(sent, to: recipient, names: names) }
         }
         state.withLock { state in
-            for sending in state.early ?? [] { index.add(sending.sent, to: sending.recipient, names: sending.names) }
-            state.early = nil
+            for sending in state.deliveriesDuringLoad ?? [] {
+                index.add(sending.sent, to: sending.recipient, names: sending.names)
+            }
+            state.deliveriesDuringLoad = nil
             state.index = index
         }
     }

@@ -38,7 +38,7 @@ struct MatchedReport: Sendable {
     }
 
     /// The report as an input event for the `Node` state machine.
-    var lesson: FeedbackEvent {
+    var feedbackEvent: FeedbackEvent {
         var lesson = FeedbackEvent(
             record.kind, of: record.message, upstream: record.upstream, recipient: Address(parsed: record.recipient),
             code: record.code, enhanced: record.enhanced, text: record.text,
@@ -68,15 +68,15 @@ extension FeedbackRecorder {
     func write(_ events: [(event: ReportedEvent, sent: SentIndex.Sent?)], _ batch: Batch) async -> RecordingResult {
         var taken = RecordingResult()
         guard !events.isEmpty else { return taken }
-        guard let outlets = state.withLock({ $0.outlets }) else {
-            taken.tryAgain = "\(me) has no upstream that reports back"
+        guard let outlets = state.withLock({ $0.callbacks }) else {
+            taken.tryAgain = "\(localNode) has no upstream that reports back"
             return taken
         }
         let reserved = await reserve(await identify(events, batch, &taken), &taken)
         defer { state.withLock { $0.unstored.subtract(reserved.filter { !$0.isRepeat }.map { EventKey($0.record) }) } }
         var reports: [MatchedReport] = []
         func postpone(_ reports: [MatchedReport], _ reason: String) {
-            state.withLock { state in for report in reports { state.heard.remove(report.record) } }
+            state.withLock { state in for report in reports { state.seenEvents.remove(report.record) } }
             taken.tryAgain = reason
         }
         for (var report, verdict) in zip(reserved, await applyToKeptMail(reserved, batch)) where !report.isRepeat {
@@ -93,7 +93,7 @@ extension FeedbackRecorder {
             }
             // A complaint or an unsubscribe is never superseded: the recipient did receive a copy, whichever upstream sent it.
             if report.record.kind.isByRecipient { report.record.isSuperseded = false }
-            if let notice = notice(for: report, batch), await !outlets.tellSender(notice) {
+            if let notice = notice(for: report, batch), await !outlets.submitBounce(notice) {
                 postpone([report], "this node cannot record feedback now")
             } else {
                 reports.append(report)
@@ -106,12 +106,12 @@ extension FeedbackRecorder {
         taken.new = reports.count
         for report in reports {
             count(report.record.kind.rawValue, at: batch.upstream)
-            proofs.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)
+            monitor.recordReport(by: batch.upstream, isDelivery: report.record.kind == .delivered)
             outlets.log(report.record)
             if report.record.kind == .complained {
                 mail.recordComplaint(report.record.message, by: report.subject.address)
             }
-            if report.isCertain { outlets.learn(report.lesson) }
+            if report.isCertain { outlets.applyFeedback(report.feedbackEvent) }
         }
         return taken
     }
@@ -133,7 +133,7 @@ extension FeedbackRecorder {
                 continue
             }
             let needsEnvelope =
-                tellsSender(of: event, batch) || sent == nil || event.tag?.recipient != nil || event.isUnattributed
+                notifiesSender(of: event, batch) || sent == nil || event.tag?.recipient != nil || event.isUnattributed
                 || record.recipient.isEmpty
                 || event.kind == .complained || event.cause == .earlierComplaint
             // Search for the envelope once per message. Retry a failed search only if `sent` now says which journal to read.
@@ -177,7 +177,7 @@ extension FeedbackRecorder {
             let isCurrent = await mail.catchUp(within: .seconds(2)) && isImported
             // Defer only tagged bounces, which could notify the sender twice. Other duplicates get identical event ids and notes.
             if !isCurrent, earlier.contains(where: \.event.isRecentTaggedBounce) {
-                taken.tryAgain = "\(me) is still reading earlier reports"
+                taken.tryAgain = "\(localNode) is still reading earlier reports"
                 return []
             }
         }
@@ -201,8 +201,8 @@ extension FeedbackRecorder {
                 if state.unstored.contains(key), !reserved.contains(key) {
                     return taken.tryAgain = "an earlier request with the same event is still in progress"
                 }
-                defer { state.heard.add(record) }
-                guard !isNoted, !state.heard.knows(record) else {
+                defer { state.seenEvents.add(record) }
+                guard !isNoted, !state.seenEvents.knows(record) else {
                     report.isRepeat = true
                     if record.kind == .deferred { new.append(report) }
                     return taken.known += 1
@@ -215,12 +215,12 @@ extension FeedbackRecorder {
         return new
     }
 
-    private func tellsSender(of event: ReportedEvent, _ batch: Batch) -> Bool {
+    private func notifiesSender(of event: ReportedEvent, _ batch: Batch) -> Bool {
         event.kind == .bounced && settings.withLock { $0.tagged.contains(batch.upstream) && $0.bounces.send }
     }
 
     private func notice(for report: MatchedReport, _ batch: Batch) -> SenderNotice? {
-        guard tellsSender(of: report.event, batch), !report.record.isSuperseded, let envelope = report.envelope,
+        guard notifiesSender(of: report.event, batch), !report.record.isSuperseded, let envelope = report.envelope,
             let sender = envelope.reversePath, envelope.wantsFailureNotice(for: report.record.recipient)
         else { return nil }
         var record = report.record
@@ -264,11 +264,11 @@ extension FeedbackRecorder {
         let claims = reports.map { report in
             report.keptRecipientIndex.map {
                 DeliveryClaim(
-                    report.lesson, message: report.record.message, recipient: $0, journal: report.sent?.journal,
+                    report.feedbackEvent, message: report.record.message, recipient: $0, journal: report.sent?.journal,
                     mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)
             }
         }
-        var verdicts = (await state.withLock { $0.outlets }?.settle(claims.compactMap(\.self)) ?? [])[...]
+        var verdicts = (await state.withLock { $0.callbacks }?.applyToKeptMail(claims.compactMap(\.self)) ?? [])[...]
         return claims.map { $0 == nil ? .notKept : verdicts.popFirst() ?? .notKept }
     }
 }

@@ -33,11 +33,11 @@ enum PeerFeedback {
     struct Match: Codable {
         private enum CodingKeys: String, CodingKey {
             case knowledge, isInFlight
-            case isHeard = "isHeard"
+            case isRecorded = "isHeard"
         }
 
         var knowledge: Knowledge
-        var isHeard: Bool
+        var isRecorded: Bool
         /// The node is waiting for the `250` of a message that the event may be about.
         var isInFlight: Bool?
     }
@@ -51,7 +51,7 @@ enum PeerFeedback {
 
     static let batch = 50
     /// The maximum size of an encoded question, leaving room for the request's header and for `WireEvent.identify`.
-    static let maximumBytes = PeerQuestions.part - 1024 - batch * 448
+    static let maximumBytes = PeerRequests.partSize - 1024 - batch * 448
 
     static func encode(_ value: some Encodable) -> [UInt8] {
         (try? JSONEncoder().encode(value)).map { Array($0) } ?? []

@@ -57,9 +57,9 @@ extension FeedbackRecorder {
     func start(with host: NodeHost, _ pipeline: Pipeline) {
         let loop = host.loop
         start(
-            Outlets(
-                learn: { host.applyFeedback($0) },
-                tellSender: { [self] notice in
+            NodeCallbacks(
+                applyFeedback: { host.applyFeedback($0) },
+                submitBounce: { [self] notice in
                     let settings = settings.withLock { $0 }
                     return await withUnsafeContinuation { continuation in
                         loop.spawn { _ in
@@ -73,11 +73,11 @@ extension FeedbackRecorder {
                     }
                 },
                 log: { record in host.log.log("feedback", .info, record.fields) },
-                publish: { [me] reports in
+                publish: { [me = localNode] reports in
                     if let failure = await host.unsubscribe(after: reports) { return failure }
-                    return await host.record(reports, on: me)
+                    return await host.record(reports, on: localNode)
                 },
-                settle: { claims in
+                applyToKeptMail: { claims in
                     await withUnsafeContinuation { continuation in
                         loop.spawn { _ in continuation.resume(returning: await host.applyToKeptMail(claims)) }
                     }

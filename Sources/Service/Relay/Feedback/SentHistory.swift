@@ -101,7 +101,7 @@ struct SentHistory: Sendable {
         }
     }
 
-    private struct Enough: Error {}
+    private struct StopScanning: Error {}
 
     private func scan(_ journal: JournalID, _ path: String, _ visit: (ScannedFrame) -> Bool) {
         // A journal that was retired after it was listed has a trace file by now.
@@ -109,10 +109,12 @@ struct SentHistory: Sendable {
         do {
             guard let file = try TraceFiles.open(path) ?? TraceFiles.open(kept) else { return }
             try scanTraceFrames(of: journal, in: file) { frame in
-                if quarantine.read(frame.record.message, stage: "history", { visit(frame) }) == false { throw Enough() }
+                if quarantine.read(frame.record.message, stage: "history", { visit(frame) }) == false {
+                    throw StopScanning()
+                }
             }
         } catch {
-            if !(error is Enough) { log.logHistoryFailure(error) }
+            if !(error is StopScanning) { log.logHistoryFailure(error) }
         }
     }
 }

@@ -43,9 +43,9 @@ package struct Dialogue: Hashable, Sendable {
 /// Records a connection's SMTP transcript. It runs for every message, so it stores raw bytes and leaves parsing to the reader.
 struct DialogueRecorder {
     private var opening: [UInt8] = []
-    private var words: [UInt8] = []
-    /// The offset in `words` of each unfinished transaction, oldest first.
-    private var begun: [(transaction: UInt64, place: Int)] = []
+    private var transcript: [UInt8] = []
+    /// The offset in `transcript` of each unfinished transaction, oldest first.
+    private var transactionOffsets: [(transaction: UInt64, place: Int)] = []
     private var hasBegun = false
     private var hasEnded = false
     /// Whether the oldest transaction's final dot was sent. Everything recorded before the dot belongs to that transaction.
@@ -55,11 +55,11 @@ struct DialogueRecorder {
     private static let limit = 32 << 10
 
     mutating func add(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer) {
-        let room = DialogueRecorder.limit - (hasBegun ? words.count : opening.count)
+        let room = DialogueRecorder.limit - (hasBegun ? transcript.count : opening.count)
         guard bytes.count > 0, room > 0 else { return }
         let kept = UnsafeRawBufferPointer(rebasing: bytes[..<min(room, bytes.count)])
         if hasBegun {
-            DialogueRecorder.write(speaker, kept, to: &words)
+            DialogueRecorder.write(speaker, kept, to: &transcript)
         } else {
             DialogueRecorder.write(speaker, kept, to: &opening)
         }
@@ -82,7 +82,7 @@ struct DialogueRecorder {
 
     mutating func begin(_ transaction: UInt64) {
         hasBegun = true
-        begun.append((transaction, words.count))
+        transactionOffsets.append((transaction, transcript.count))
     }
 
     /// Marks the final dot, where the transcript of a pipelined next transaction begins.
@@ -91,21 +91,24 @@ struct DialogueRecorder {
         isDotWritten = true
     }
 
-    private mutating func skipOldest() { if !isDotWritten, begun.count > 1 { begun[1].place = words.count } }
+    private mutating func skipOldest() {
+        if !isDotWritten, transactionOffsets.count > 1 { transactionOffsets[1].place = transcript.count }
+    }
 
     /// Removes and returns a transaction's transcript; nil if the transaction never began.
-    mutating func end(_ transaction: UInt64) -> Dialogues.Words? {
-        guard let index = begun.firstIndex(where: { $0.transaction == transaction }) else { return nil }
+    mutating func end(_ transaction: UInt64) -> Dialogues.Transcript? {
+        guard let index = transactionOffsets.firstIndex(where: { $0.transaction == transaction }) else { return nil }
         skipOldest()
         if index == 0 { isDotWritten = false }
-        let place = begun.remove(at: index).place
-        let ended = words.withUnsafeBytes { Array(copying: $0[place...]) }
+        let place = transactionOffsets.remove(at: index).place
+        let ended = transcript.withUnsafeBytes { Array(copying: $0[place...]) }
         // Keep the next transaction's commands, which may have been sent already.
-        let next = begun.first?.place ?? words.count
-        words.removeFirst(next)
-        for index in begun.indices { begun[index].place -= next }
+        let next = transactionOffsets.first?.place ?? transcript.count
+        transcript.removeFirst(next)
+        for index in transactionOffsets.indices { transactionOffsets[index].place -= next }
         defer { hasEnded = true }
-        return Dialogues.Words(opening: opening, transaction: ended, size: ended.count + (hasEnded ? 0 : opening.count))
+        return Dialogues.Transcript(
+            opening: opening, transaction: ended, size: ended.count + (hasEnded ? 0 : opening.count))
     }
 
     private static func write(_ speaker: Dialogue.Speaker, _ bytes: UnsafeRawBufferPointer, to words: inout [UInt8]) {
@@ -127,43 +130,45 @@ struct DialogueRecorder {
 
 /// Recent transcripts, in memory. Failures have a separate buffer, so that successes do not evict them. Confined to the loop.
 struct Dialogues {
-    struct Words {
+    struct Transcript {
         var opening: [UInt8]
         var transaction: [UInt8]
         /// The length of the text in bytes. All transcripts of a connection share one `opening`, which is counted once.
         var size: Int
     }
 
-    private struct Kept {
+    private struct StoredDialogue {
         var message: MessageID
         var attempt: UInt32
         var upstream: String
         var remote: String
-        var words: Words
+        var transcript: Transcript
 
         /// The bytes counted toward `limit`: the text, plus an estimate for this struct and the overhead of its allocations.
-        var size: Int { words.size + 200 }
+        var size: Int { transcript.size + 200 }
     }
 
-    private struct Memory {
-        var kept = Deque<Kept>()
+    private struct DialogueBuffer {
+        var kept = Deque<StoredDialogue>()
         var size = 0
     }
 
     /// The size of each buffer in bytes, enough for about ten thousand transcripts.
     static let limit = 4 << 20
 
-    private var smooth = Memory()
-    private var refused = Memory()
+    private var successful = DialogueBuffer()
+    private var refused = DialogueBuffer()
 
     mutating func keep(
-        _ words: Words, of message: MessageID, attempt: UInt32, at upstream: String, _ remote: String, isSmooth: Bool
+        _ words: Transcript, of message: MessageID, attempt: UInt32, at upstream: String, _ remote: String,
+        isSmooth: Bool
     ) {
-        let kept = Kept(message: message, attempt: attempt, upstream: upstream, remote: remote, words: words)
-        if isSmooth { Dialogues.add(kept, to: &smooth) } else { Dialogues.add(kept, to: &refused) }
+        let kept = StoredDialogue(
+            message: message, attempt: attempt, upstream: upstream, remote: remote, transcript: words)
+        if isSmooth { Dialogues.add(kept, to: &successful) } else { Dialogues.add(kept, to: &refused) }
     }
 
-    private static func add(_ one: Kept, to memory: inout Memory) {
+    private static func add(_ one: StoredDialogue, to memory: inout DialogueBuffer) {
         memory.kept.append(one)
         memory.size += one.size
         while memory.size > limit, let oldest = memory.kept.popFirst() { memory.size -= oldest.size }
@@ -171,13 +176,13 @@ struct Dialogues {
 
     func of(_ message: MessageID) -> [Dialogue] {
         var found: [Dialogue] = []
-        for memory in [smooth, refused] {
+        for memory in [successful, refused] {
             for index in 0..<memory.kept.count where memory.kept[index].message == message {
                 let one = memory.kept[index]
                 found.append(
                     Dialogue(
                         upstream: one.upstream, remote: one.remote, attempt: one.attempt,
-                        lines: Dialogues.lines(one.words.opening) + Dialogues.lines(one.words.transaction)))
+                        lines: Dialogues.lines(one.transcript.opening) + Dialogues.lines(one.transcript.transaction)))
             }
         }
         return found.sorted { $0.attempt < $1.attempt }

@@ -182,7 +182,7 @@ package final class TraceFiles: Sendable {
                         next.add(frame)
                     }
                 }
-                guard next.home == journal else { continue }
+                guard next.acceptingJournal == journal else { continue }
                 builder = next
                 break
             }

@@ -16,7 +16,7 @@ internal import Synchronization
 /// (`architecture.md`, 'History'). The queue does not depend on either.
 package final class HistoryFollower: Sendable {
     /// The polling interval for new journal frames, in seconds.
-    private static let pause = 1.0
+    private static let pollSeconds = 1.0
 
     /// A search that waits until the history is up to date.
     private final class Waiter: Sendable {
@@ -42,7 +42,7 @@ package final class HistoryFollower: Sendable {
     let drafts = TraceDrafts()
     let exports = WorkThread("history-export")
     let eventLog = Mutex<EventLog?>(nil)
-    let isTakingNotes = Atomic(false)
+    let isCopyingNotes = Atomic(false)
     let hasImportedFeedback = Atomic(false)
     private let migration = Mutex<Task<Void, Never>?>(nil)
     private let classifier: ReplyClassifier
@@ -128,7 +128,7 @@ package final class HistoryFollower: Sendable {
         return MailHistory.day(of: now + (Duration.zero - retention))
     }
 
-    package func find(_ query: MailQuery) async -> Result<MailFindings, DatabaseError> {
+    package func find(_ query: MailQuery) async -> Result<MailSearchResult, DatabaseError> {
         await search { history throws(DatabaseError) in try history.find(query) }
     }
 
@@ -230,7 +230,7 @@ package final class HistoryFollower: Sendable {
         var boundAt = Clock.instant() + .minutes(1)
         var quarantines = 0
         var batch: [Work] = []
-        while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pause) {
+        while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pollSeconds) {
             let now = Clock.instant()
             let limits = currentLimits
             do throws(DatabaseError) {

@@ -46,8 +46,8 @@ extension HistoryFollower {
     /// Copies a batch of notes from the event log. Returns true if more may be pending, or another task is copying them.
     func copyNotes() async throws(DatabaseError) -> Bool {
         guard let events = eventLog.withLock({ $0 }) else { return false }
-        guard isTakingNotes.exchange(true, ordering: .acquiring) == false else { return true }
-        defer { isTakingNotes.store(false, ordering: .releasing) }
+        guard isCopyingNotes.exchange(true, ordering: .acquiring) == false else { return true }
+        defer { isCopyingNotes.store(false, ordering: .releasing) }
         return try await events.forwardNotes { notes throws(DatabaseError) in try await store(notes) }
     }
 }

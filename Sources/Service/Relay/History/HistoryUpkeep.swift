@@ -25,10 +25,10 @@ final class HistoryUpkeep: Sendable {
     private static let scrubbedBytesPerSecond = 5e6
 
     private struct Schedule {
-        var boundAt = Instant(nanoseconds: 0)
+        var limitsDueAt = Instant(nanoseconds: 0)
         var pressure = MailHistory.Pressure.none
         /// The days that `tidy` has yet to visit; nil before the list is made.
-        var untidy: [Int]?
+        var daysToTidy: [Int]?
         var tidyAt = Instant(nanoseconds: 0)
     }
 
@@ -51,17 +51,19 @@ final class HistoryUpkeep: Sendable {
     var condition: HistoryCondition { published.withLock { $0 } }
 
     /// `.tight` if free disk space is below 1.5 times the configured minimum, and `.critical` if it is below 1.1 times.
-    var pressure: MailHistory.Pressure { isShort(percent: 110) ? .critical : isShort(percent: 150) ? .tight : .none }
+    var pressure: MailHistory.Pressure {
+        isFreeSpaceBelow(percent: 110) ? .critical : isFreeSpaceBelow(percent: 150) ? .tight : .none
+    }
 
     /// Whether free space is below the minimum. The node then accepts no mail, and the remaining space is left to the queue.
-    var isDiskFull: Bool { isShort(percent: 100) }
+    var isDiskFull: Bool { isFreeSpaceBelow(percent: 100) }
 
-    private func isShort(percent: UInt64) -> Bool {
+    private func isFreeSpaceBelow(percent: UInt64) -> Bool {
         guard let space = DiskSpace(at: path) else { return false }
         return node.isBelowMark(free: ByteCount(bytes: space.free.bytes / percent * 100), total: space.total)
     }
 
-    var isBusy: Bool { schedule.withLock { $0.untidy?.isEmpty == false && $0.tidyAt <= Clock.instant() } }
+    var isBusy: Bool { schedule.withLock { $0.daysToTidy?.isEmpty == false && $0.tidyAt <= Clock.instant() } }
 
     /// Runs the maintenance steps that are due. A failed step is logged, and retried after a minute.
     func run(_ limits: MailHistory.Limits, _ writer: HistoryWriter?, health: DatabaseHealth) {
@@ -69,9 +71,9 @@ final class HistoryUpkeep: Sendable {
         // Until a majority of the nodes agrees on the time, delete only if disk space is low.
         let mayDelete = ClockWatch.timeForDeletion(retention: limits.retention ?? .zero) != nil || pressure > .none
         let (isBoundDue, isTidyDue) = schedule.withLock { schedule in
-            let isDue = mayDelete && now >= schedule.boundAt || pressure > schedule.pressure
-            if isDue { (schedule.boundAt, schedule.pressure) = (now + HistoryUpkeep.interval, pressure) }
-            return (isDue, schedule.untidy != [] && now >= schedule.tidyAt)
+            let isDue = mayDelete && now >= schedule.limitsDueAt || pressure > schedule.pressure
+            if isDue { (schedule.limitsDueAt, schedule.pressure) = (now + HistoryUpkeep.interval, pressure) }
+            return (isDue, schedule.daysToTidy != [] && now >= schedule.tidyAt)
         }
         func attempt(_ work: () throws(DatabaseError) -> Void) {
             guard case .failure(let error) = health.observe(work) else { return }
@@ -156,14 +158,14 @@ final class HistoryUpkeep: Sendable {
         if try history.erasures.add(erasures) { restartTidying() }
     }
 
-    private func restartTidying() { schedule.withLock { ($0.untidy, $0.tidyAt) = (nil, Instant(nanoseconds: 0)) } }
+    private func restartTidying() { schedule.withLock { ($0.daysToTidy, $0.tidyAt) = (nil, Instant(nanoseconds: 0)) } }
 
     /// Applies pending erasures to one day's file, and publishes that day's complaints. All days are visited after start-up and
     /// after new erasures, one day per call, so that new mail is recorded in between.
     private func tidy(_ writer: HistoryWriter?) throws(DatabaseError) {
         try history.erasures.load()
         var days: [Int]
-        if let untidy = schedule.withLock({ $0.untidy }) { days = untidy } else { days = try history.days }
+        if let untidy = schedule.withLock({ $0.daysToTidy }) { days = untidy } else { days = try history.days }
         if let day = days.first {
             writer?.close(day: day)
             try history.publishComplaints(of: day)
@@ -176,6 +178,6 @@ final class HistoryUpkeep: Sendable {
             try emptyQuarantine()
             try history.erasures.finish()
         }
-        schedule.withLock { [days] in $0.untidy = days }
+        schedule.withLock { [days] in $0.daysToTidy = days }
     }
 }

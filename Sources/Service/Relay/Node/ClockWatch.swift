@@ -24,7 +24,7 @@ final class ClockWatch {
     func start() {
         host.feed(.timeAgreed(false))
         host.loop.addTurnHook { [weak self] in self?.checkForStep() }
-        host.peers?.clockHeard = { [weak self] in self?.review() }
+        host.peers?.onPeerClock = { [weak self] in self?.review() }
         review()
         let host = host
         host.loop.spawnLocal { while await host.pause(.seconds(1)) { self.review() } }

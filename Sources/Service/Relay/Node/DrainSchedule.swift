@@ -11,7 +11,7 @@ struct DrainSchedule {
     let began: Instant
     var end: Instant
     /// When the load balancers noticed the drain. The drain waits only for connections that were open by then.
-    private(set) var noticed: Instant?
+    private(set) var balancerNoticedAt: Instant?
 
     init(at now: Instant, timeout: Duration) {
         began = now
@@ -25,7 +25,7 @@ struct DrainSchedule {
     func shortened(to timeout: Duration, at now: Instant) -> DrainSchedule {
         guard now + timeout < end else { return self }
         var schedule = DrainSchedule(at: now, timeout: timeout)
-        schedule.noticed = noticed
+        schedule.balancerNoticedAt = balancerNoticedAt
         return schedule
     }
 
@@ -34,10 +34,10 @@ struct DrainSchedule {
     ///   - lastUse: When a client last sent a message or a request.
     mutating func stage(at now: Instant, isInRotation: Bool, lastUse: Instant?) -> DrainStage {
         guard now < clientsEnd else { return .closed }
-        if noticed == nil {
+        if balancerNoticedAt == nil {
             let isIdle = lastUse.map { now - $0 >= ClientPauses.maximum } ?? true
             if isInRotation, !isIdle || now - began < DrainSchedule.idleWait { return .announced }
-            noticed = now
+            balancerNoticedAt = now
         }
         let (time, left) = (clientsEnd - began, clientsEnd - now)
         if left <= min(time / 10, .seconds(2)) { return .endingAfterMessages }

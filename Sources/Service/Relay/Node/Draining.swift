@@ -159,7 +159,7 @@ extension NodeHost {
             return feed(.drain)
         }
         server.drain(to: stage)
-        guard let noticed = schedule.noticed else { return }
+        guard let noticed = schedule.balancerNoticedAt else { return }
         // Refusing connections makes clients try another node. A single node keeps listening, because its clients have no other.
         if peers != nil { server.stopListening() }
         for listener in listeners { listener.closeIdle(at: now) }

@@ -52,7 +52,7 @@ package final class EventRing: Sendable {
 
     func add(_ note: Note) {
         guard note.isEvent else { return }
-        let (name, fields) = note.described
+        let (name, fields) = note.nameAndFields
         add(name, fields)
     }
 }

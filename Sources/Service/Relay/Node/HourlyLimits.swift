@@ -8,17 +8,17 @@ internal import Submission
 /// Enforces the hourly limits of users and keys across the cluster, by sharing `HourlyUse` with peers. Confined to the loop.
 final class HourlyLimits {
     /// How often this node gossips its usage.
-    private static let telling = Duration.milliseconds(500)
+    private static let gossipInterval = Duration.milliseconds(500)
     /// How long to wait for the node that counts a user's usage, before counting locally.
     private static let timeout = Duration.seconds(1)
 
     private unowned let host: NodeHost
-    private let me: ReplicaID
-    private var use = HourlyUse()
+    private let localNode: ReplicaID
+    private var usage = HourlyUse()
 
     init(_ host: NodeHost, me: ReplicaID) {
         self.host = host
-        self.me = me
+        self.localNode = me
     }
 
     func start() {
@@ -30,35 +30,37 @@ final class HourlyLimits {
         guard !host.isStopped else { return }
         let now = Clock.now()
         if host.server?.hasUserLimits == true || host.keys.hasLimits {
-            for said in host.withNode({ $0.said(HourlyUse.key, at: now) }) { use.absorb(said, at: now.wall) }
-            host.feed(.describe(HourlyUse.key, use.told(at: now.wall)))
+            for said in host.withNode({ $0.said(HourlyUse.key, at: now) }) { usage.absorb(said, at: now.wall) }
+            host.feed(.describe(HourlyUse.key, usage.told(at: now.wall)))
         }
-        host.loop.timer(at: now.instant + HourlyLimits.telling) { [weak self] in self?.exchange() }
+        host.loop.timer(at: now.instant + HourlyLimits.gossipInterval) { [weak self] in self?.exchange() }
     }
 
-    func check(_ quota: Quota) -> HourlyUse.Taken { use.ask(quota.user, recipients: 1, quota.limits, at: Clock.wall()) }
+    func check(_ quota: Quota) -> HourlyUse.Taken {
+        usage.ask(quota.user, recipients: 1, quota.limits, at: Clock.wall())
+    }
 
     func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken {
-        await reserve(UseQuestion(user: quota.user, messages: messages, recipients: recipients, limits: quota.limits))
+        await reserve(QuotaRequest(user: quota.user, messages: messages, recipients: recipients, limits: quota.limits))
     }
 
-    private func reserve(_ question: UseQuestion) async -> HourlyUse.Taken {
+    private func reserve(_ question: QuotaRequest) async -> HourlyUse.Taken {
         let living = host.withNode { $0.live(at: Clock.now()) }
-        if let counter = HourlyUse.counter(of: question.user, among: living), counter != me,
-            let answer = await host.questions.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
+        if let counter = HourlyUse.counter(of: question.user, among: living), counter != localNode,
+            let answer = await host.peerRequests.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
             let taken = HourlyUse.Taken(answer: answer)
         {
             return taken
         }
-        return use.reserve(
+        return usage.reserve(
             question.user, messages: question.messages, recipients: question.recipients, question.limits,
             at: Clock.wall())
     }
 
     /// Answers a peer's quota request; nil if the request is of another kind.
     func answer(peer what: [UInt8]) -> [UInt8]? {
-        UseQuestion(what).map {
-            use.reserve(
+        QuotaRequest(what).map {
+            usage.reserve(
                 $0.user, messages: $0.messages, recipients: $0.recipients, $0.limits, at: Clock.wall()
             ).answer
         }
@@ -66,9 +68,9 @@ final class HourlyLimits {
 }
 
 /// A request to reserve quota for a user. It carries the limits from the requesting node's configuration.
-private struct UseQuestion {
+private struct QuotaRequest {
     /// The first byte. It distinguishes this request from other peer requests, which are JSON and begin with a brace.
-    private static let mark: UInt8 = 1
+    private static let typeByte: UInt8 = 1
 
     var user: String
     var messages: Int
@@ -84,7 +86,7 @@ private struct UseQuestion {
 
     var encoded: [UInt8] {
         var writer = ByteWriter()
-        writer.write(UseQuestion.mark)
+        writer.write(QuotaRequest.typeByte)
         writer.writeString(user)
         // 0 encodes "no limit", since real limits are positive.
         for number in [recipients, limits.messages ?? 0, limits.recipients ?? 0] {
@@ -96,7 +98,7 @@ private struct UseQuestion {
     }
 
     init?(_ bytes: [UInt8]) {
-        guard bytes.first == UseQuestion.mark else { return nil }
+        guard bytes.first == QuotaRequest.typeByte else { return nil }
         var reader = ByteReader(bytes)
         do throws(MalformedBytes) {
             _ = try reader.read(UInt8.self)

@@ -19,7 +19,7 @@ internal import Synchronization
 /// If an effect synchronously causes an event, the event is queued until the pending effects have run.
 // Sendable: confined to the loop, which `feed` asserts in debug builds.
 package final class NodeHost: @unchecked Sendable {
-    struct Surroundings {
+    struct Dependencies {
         var disk: DiskThread
         var reader: WorkThread
         /// Checks clients' passwords, and computes responses to upstreams' login challenges.
@@ -30,7 +30,7 @@ package final class NodeHost: @unchecked Sendable {
         var dataPath: String
         var drainTimeout: Duration
         /// Ends the process when continuing would violate a protocol guarantee given to peers. Returns only in tests.
-        var mustEnd: @Sendable (String) -> Void
+        var terminateProcess: @Sendable (String) -> Void
     }
 
     package let loop: Loop
@@ -41,7 +41,7 @@ package final class NodeHost: @unchecked Sendable {
     let log: LogWriter
     let events: EventRing
     package let quarantine: QuarantinedItems
-    let mustEnd: @Sendable (String) -> Void
+    let terminateProcess: @Sendable (String) -> Void
     // Set once, before `start`.
     weak var deliveries: Deliveries?
     weak var server: SMTPServer?
@@ -50,7 +50,7 @@ package final class NodeHost: @unchecked Sendable {
     /// Nil until the configuration enables feedback from upstreams.
     private(set) var feedback: FeedbackRecorder?
     var mail: HistoryFollower?
-    var hourly: HourlyLimits?
+    var hourlyLimits: HourlyLimits?
     /// Nil until cluster version 2 is active.
     var store: StoreHost?
     var eventHost: EventHost?
@@ -63,7 +63,7 @@ package final class NodeHost: @unchecked Sendable {
     /// The API keys of applications that send over HTTP.
     let keys = SendingKeys()
     var credentials: ClusterCredentials?
-    lazy var questions = PeerQuestions(self)
+    lazy var peerRequests = PeerRequests(self)
     lazy var requestClaims = RequestClaimHost(self)
     private lazy var clock = ClockWatch(self)
 
@@ -80,13 +80,13 @@ package final class NodeHost: @unchecked Sendable {
     var recordings: [UInt64: UnsafeContinuation<RecordOutcome, Never>] = [:]
     private var streams: [StreamID: StreamFlow] = [:]
     /// Known peers, ordered so that the last entry for a node name is that node's current disk.
-    var acquainted: [Acquaintance] = []
+    var knownPeers: [Acquaintance] = []
     var draining: Draining
     private var ticks: DeadlineTimer?
-    private var counted: (queue: QueueCount, until: Instant)?
+    private var cachedQueueCount: (queue: QueueCount, until: Instant)?
     private(set) var isStopped = false
 
-    init(node: consuming Node, loop: Loop, in surroundings: Surroundings) {
+    init(node: consuming Node, loop: Loop, in surroundings: Dependencies) {
         self.node = node
         self.loop = loop
         disk = surroundings.disk
@@ -96,7 +96,7 @@ package final class NodeHost: @unchecked Sendable {
         events = surroundings.events
         quarantine = surroundings.quarantine
         dataPath = surroundings.dataPath
-        mustEnd = surroundings.mustEnd
+        terminateProcess = surroundings.terminateProcess
         draining = Draining(timeout: surroundings.drainTimeout)
     }
 
@@ -124,7 +124,7 @@ package final class NodeHost: @unchecked Sendable {
         isStopped = true
         ticks?.cancel()
         draining.cancelTimer(on: loop)
-        questions.stop()
+        peerRequests.stop()
         for continuation in recordings.values { continuation.resume(returning: .unanswered) }
         recordings = [:]
         // Pass the queued entries to the log now, because the process may exit before the end of this loop turn.
@@ -196,8 +196,8 @@ package final class NodeHost: @unchecked Sendable {
             let outcome = refused.map { RecordOutcome.refused($0) } ?? .done
             recordings.removeValue(forKey: ticket.number)?.resume(returning: outcome)
         case .forgotten(let peer): forget(peer)
-        case .asked(let peer, let ask): questions.handleRequest(by: peer, ask)
-        case .answered(let peer, let answer): questions.handleResponse(by: peer, answer)
+        case .asked(let peer, let ask): peerRequests.handleRequest(by: peer, ask)
+        case .answered(let peer, let answer): peerRequests.handleResponse(by: peer, answer)
         case .note(let note):
             if case .result(let result) = note { feedback?.indexDelivery(result) }
             publish(note)
@@ -258,7 +258,7 @@ package final class NodeHost: @unchecked Sendable {
             }
             isRunning = false
         }
-        if let server, server.isToOpen, credentials?.isCatchingUp != true, admission() == nil { open(server) }
+        if let server, server.opensWhenReady, credentials?.isCatchingUp != true, admission() == nil { open(server) }
         disk.enqueue(&diskJobs)
         if !logEntries.isEmpty { log.log(all: &logEntries) }
         if !isStopped, let deadline = withNode({ $0.nextDeadline() }) { ticks?.fire(by: deadline) }
@@ -268,7 +268,7 @@ package final class NodeHost: @unchecked Sendable {
         do throws(ListenError) {
             try server.open()
         } catch {
-            mustEnd("smtp.listeners: \(error)")
+            terminateProcess("smtp.listeners: \(error)")
         }
     }
 
@@ -358,8 +358,8 @@ extension NodeHost {
 
     /// Above 10,000 messages, the queue counts are cached (1 s per 100,000 messages), so that status requests do not slow mail.
     func status() async -> NodeStatus {
-        if let counted, counted.until > Clock.instant() {
-            return withNode { $0.status(at: Clock.now(), counted: counted.queue) }
+        if let counted = cachedQueueCount, cachedQueueCount.until > Clock.instant() {
+            return withNode { $0.status(at: Clock.now(), counted: cachedQueueCount.queue) }
         }
         var count = QueueCount()
         while !withNode({ $0.count(&count, most: NodeHost.countedPerTurn, at: Clock.now()) }) {
@@ -369,20 +369,22 @@ extension NodeHost {
             }
         }
         let (queue, now) = (count.status, Clock.now())
-        if queue.messages > 10_000 { counted = (count, until: now.instant + .microseconds(10) * queue.messages) }
+        if queue.messages > 10_000 {
+            cachedQueueCount = (count, until: now.instant + .microseconds(10) * queue.messages)
+        }
         return withNode { $0.status(at: now, counted: count) }
     }
 
     /// Scans the queue over several turns, so that mail and heartbeats are not delayed.
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
         var walk = QueueWalk(filter, limit: limit)
-        while !withNode({ $0.look(&walk, most: NodeHost.placesPerTurn, at: Clock.now()) }) {
+        while !withNode({ $0.look(&walk, most: NodeHost.listedPerTurn, at: Clock.now()) }) {
             do { try await loop.sleep(until: Clock.instant()) } catch { break }
         }
         return withNode { $0.found(walk) }
     }
 
-    private static let placesPerTurn = 5000
+    private static let listedPerTurn = 5000
     private static let countedPerTurn = 20_000
 
 }

@@ -22,7 +22,7 @@ extension NodeHost {
             log.log("broken-promise", .error, [.init("reason", reason)])
             // Flush the log now, because `mustEnd` exits without doing so.
             log.stop()
-            mustEnd(reason)
+            terminateProcess(reason)
         }
     }
 
@@ -35,7 +35,7 @@ extension NodeHost {
     // MARK: Known peers
 
     func restorePeers(_ all: [Acquaintance]) {
-        acquainted = all
+        knownPeers = all
         for one in all { peers?.addKnownPeer(one.replica, address: one.address, incarnation: one.incarnation) }
     }
 
@@ -50,16 +50,16 @@ extension NodeHost {
             return receive(forStore: bytes, from: peer.node)
         }
         if case .greeted(let peer, let incarnation) = event,
-            let place = acquainted.firstIndex(where: { $0.replica == peer })
+            let place = knownPeers.firstIndex(where: { $0.replica == peer })
         {
-            let known = acquainted[place]
+            let known = knownPeers[place]
             let address = peers?.address(of: peer) ?? known.address
-            let isLast = !acquainted[place...].contains { $0.replica.node == peer.node && $0.replica != peer }
+            let isLast = !knownPeers[place...].contains { $0.replica.node == peer.node && $0.replica != peer }
             if address != known.address || incarnation != known.incarnation || !isLast {
                 rememberPeer(peer, at: address, incarnation)
             }
         }
-        if case .disconnected(let peer, _) = event { questions.scheduleResend(peer) }
+        if case .disconnected(let peer, _) = event { peerRequests.scheduleResend(peer) }
         feed(.cluster(event))
     }
 
@@ -75,17 +75,17 @@ extension NodeHost {
     }
 
     private func rememberPeer(_ peer: ReplicaID, at address: String?, _ incarnation: UInt64?) {
-        let known = acquainted.first { $0.replica == peer }
-        acquainted.removeAll { $0.replica == peer }
-        acquainted.append(
+        let known = knownPeers.first { $0.replica == peer }
+        knownPeers.removeAll { $0.replica == peer }
+        knownPeers.append(
             Acquaintance(
                 peer, address: address ?? known?.address ?? "", incarnation: incarnation ?? known?.incarnation ?? 0))
-        diskJobs.append(.storeAcquainted(acquainted))
+        diskJobs.append(.storeAcquainted(knownPeers))
     }
 
     func forget(_ peer: ReplicaID) {
-        acquainted.removeAll { $0.replica == peer }
-        diskJobs.append(.storeAcquainted(acquainted))
+        knownPeers.removeAll { $0.replica == peer }
+        diskJobs.append(.storeAcquainted(knownPeers))
         peers?.forget(peer)
         log("node-forgotten", .info, [.init("peer", peer.node), .init("disk", peer.disk.description)])
     }

@@ -8,7 +8,7 @@ extension NodeHost {
     /// Nil unless a drain is waiting for clients.
     var drainProgress: DrainProgress? {
         guard case .waitingForClients(let schedule) = draining.phase, let server else { return nil }
-        let (time, limit) = (schedule.noticed ?? schedule.began, DrainProgress.maximumClients)
+        let (time, limit) = (schedule.balancerNoticedAt ?? schedule.began, DrainProgress.maximumClients)
         let smtp = server.busySessions(openedBy: time, limit: limit)
         var busy = smtp.first.map {
             DrainProgress.Client(listener: $0.listener, address: $0.client, user: $0.user, sent: $0.messages)
@@ -23,7 +23,8 @@ extension NodeHost {
         }
         let left = max(.zero, schedule.clientsEnd - Clock.instant())
         return DrainProgress(
-            awaitsBalancer: schedule.noticed == nil, secondsLeft: Int(left.inSeconds.rounded(.up)), connections: count,
+            awaitsBalancer: schedule.balancerNoticedAt == nil, secondsLeft: Int(left.inSeconds.rounded(.up)),
+            connections: count,
             busy: busy)
     }
 }

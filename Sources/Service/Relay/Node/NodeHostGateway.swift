@@ -37,10 +37,10 @@ extension NodeHost: NodeGateway {
 
     package func reportLostSubmitter(_ id: MessageID) { feed(.submitterGone(id)) }
 
-    package func check(_ quota: Quota) -> HourlyUse.Taken { hourly?.check(quota) ?? .granted }
+    package func check(_ quota: Quota) -> HourlyUse.Taken { hourlyLimits?.check(quota) ?? .granted }
 
     package func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken {
-        await hourly?.charge(quota, messages: messages, recipients: recipients) ?? .granted
+        await hourlyLimits?.charge(quota, messages: messages, recipients: recipients) ?? .granted
     }
 
     package func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result {

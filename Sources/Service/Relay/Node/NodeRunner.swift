@@ -32,11 +32,12 @@ package final class NodeRunner: Sendable {
         /// Whether to install a handler for fatal signals. Only one node per process can do so.
         package var recordsCrashes = false
         /// Called when a write or sync fails, after which the node must not continue. It returns only in tests.
-        package var diskBroke: @Sendable (FileError) -> Void = { error in
+        package var onDiskFailure: @Sendable (FileError) -> Void = { error in
             endProcess("baton: \(error); stopping, because the state of the disk is unknown after a failed sync")
         }
         /// Ends the process when continuing would violate a protocol guarantee given to peers. Returns only in tests.
-        package var mustEnd: @Sendable (String) -> Void = { reason in endProcess("baton: stopping: \(reason)") }
+        package var terminateProcess: @Sendable (String) -> Void = { reason in endProcess("baton: stopping: \(reason)")
+        }
 
         package init() {}
     }
@@ -77,23 +78,24 @@ package final class NodeRunner: Sendable {
         var node = Node(configuration: configuration.nodeConfiguration(in: directory), at: Clock.now())
         let found = try NodeRunner.recover(directory, into: &node, log)
         quarantine.replace(with: node.recover(crashes: crashFile?.crashes ?? [], at: Clock.now()))
-        let relay = Deferred<NodeHost>()
+        let relay = LateBound<NodeHost>()
         let loop = loop
         disk = DiskThread(
-            directory: directory, ledger: found.ledger, made: found.made, files: JournalFiles(),
+            directory: directory, ledger: found.ledger, made: found.createdJournals, files: JournalFiles(),
             chunk: options.zeroedAhead.bytes,
             helpers: DiskThread.Helpers(
                 reader: reader, background: background, saveTraces: { history.save($0, $1) },
                 traceFilter: { history.filter(for: $0) }, trimTraces: { history.enforceLimits() },
-                report: { events in loop.post { _ in relay.value?.feed(events) } }, broken: options.diskBroke))
+                report: { events in loop.post { _ in relay.value?.feed(events) } }, onDiskFailure: options.onDiskFailure
+            ))
         for (journal, file, length) in found.journals { disk.adopt(journal, file, length: length) }
         let host = NodeHost(
             node: node, loop: loop,
-            in: NodeHost.Surroundings(
+            in: NodeHost.Dependencies(
                 disk: disk, reader: reader, loginWorker: loginWorker, log: log,
                 events: EventRing(node: configuration.node.name), quarantine: quarantine,
                 dataPath: directory.path,
-                drainTimeout: configuration.delivery.drainTimeout, mustEnd: options.mustEnd))
+                drainTimeout: configuration.delivery.drainTimeout, terminateProcess: options.terminateProcess))
         relay.value = host
         let resolver = try Resolver(on: loop)
         let pipeline = Pipeline(configuration, node: host, loop: loop, log: log, composer: reader)
@@ -106,10 +108,10 @@ package final class NodeRunner: Sendable {
         host.peers = try makePeers(configuration, directory, resolver, host)
         host.mail = mail
         host.eventSettings.withLock { $0 = EventSettings(configuration) }
-        host.hourly = HourlyLimits(host, me: directory.replica)
+        host.hourlyLimits = HourlyLimits(host, me: directory.replica)
         handle = RelayHandle(
             host: host,
-            RelayHandle.Parts(
+            RelayHandle.Components(
                 pipeline: pipeline, server: server, deliveries: deliveries,
                 feedback: FeedbackRecorder(
                     try feedbackSettings(configuration), directory: directory, mail: mail,
@@ -123,14 +125,14 @@ package final class NodeRunner: Sendable {
             log.log("disk-broken", .error, [.init("reason", failure.description)])
             return
         }
-        try start(configuration, found.acquainted, options)
+        try start(configuration, found.knownPeers, options)
         if let crashFile { loop.post { _ in host.clearWhenRecorded(crashFile) } }
     }
 
     private static func recover(
         _ directory: DataDirectory, into node: inout Node, _ log: LogWriter
-    ) throws -> JournalRecovery.Found {
-        guard directory.writeFailure == nil else { return JournalRecovery.Found(ledger: Ledger()) }
+    ) throws -> JournalRecovery.RecoveredState {
+        guard directory.writeFailure == nil else { return JournalRecovery.RecoveredState(ledger: Ledger()) }
         let recovery = JournalRecovery(directory: directory) { text in
             log.log("recovery", .warning, [.init("reason", text)])
         }
@@ -139,7 +141,7 @@ package final class NodeRunner: Sendable {
 
     /// Runs the start-up steps on the loop, and waits for them. The node listens for peers before it claims any journal.
     private func start(_ configuration: Configuration, _ acquainted: [Acquaintance], _ options: Options) throws {
-        let outcome = Deferred<StartError>()
+        let outcome = LateBound<StartError>()
         let started = Mailbox<Bool>()
         let handle = handle
         let (disk, gossip) = (disk, configuration.gossip)
@@ -161,10 +163,10 @@ package final class NodeRunner: Sendable {
                 outcome.value = StartError("dns: \(error)")
                 return started.put(true)
             }
-            host.peers?.listenerFailed = { [weak host] in host?.mustEnd($0) }
+            host.peers?.listenerFailed = { [weak host] in host?.terminateProcess($0) }
             host.restorePeers(acquainted)
             if handle.feedback.isNeeded { host.begin(handle.feedback, handle.pipeline) }
-            host.hourly?.start()
+            host.hourlyLimits?.start()
             host.start()
             host.credentials?.start()
             host.mail?.start(with: host, traces: handle.traceFiles)
@@ -249,7 +251,7 @@ package final class NodeRunner: Sendable {
 
 /// Holds a value that is set after the closures that read it were created.
 // Sendable: set before the loop's thread starts, or on the loop while the starting thread waits.
-private final class Deferred<Value>: @unchecked Sendable {
+private final class LateBound<Value>: @unchecked Sendable {
     var value: Value?
 }
 

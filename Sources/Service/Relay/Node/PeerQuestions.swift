@@ -8,25 +8,25 @@ internal import Primitives
 ///
 /// A request that may have been lost is resent with the same id. The receiver executes it only once, because it caches recent ids
 /// with their responses. A response is sent as ordered parts; if one is lost, the request is resent and all parts are repeated.
-final class PeerQuestions {
-    typealias Answerer = @Sendable ([UInt8], ReplicaID) async -> [UInt8]
+final class PeerRequests {
+    typealias RequestHandler = @Sendable ([UInt8], ReplicaID) async -> [UInt8]
 
-    static let part = 256 << 10
+    static let partSize = 256 << 10
     /// The maximum response size. The largest response is a backup page with a 1 GiB message (the maximum) in base64.
-    static let longest = 1536 << 20
+    static let maximumResponseSize = 1536 << 20
     /// The most bytes to queue for a slow peer, so that responses do not delay heartbeats and journal frames.
     static let window = 1 << 20
     /// A response up to this size, such as a vote, overtakes journal data.
-    static let urgent = 32 << 10
+    static let maximumUrgentSize = 32 << 10
     /// The most requests handled concurrently. Further ones are dropped, and their senders retry.
-    static let concurrent = 256
-    static let look = Duration.milliseconds(100)
+    static let maximumConcurrentRequests = 256
+    static let checkInterval = Duration.milliseconds(100)
     /// How long to wait for a disconnected peer, which may be reconnecting.
-    static let reconnect = Duration.milliseconds(300)
+    static let reconnectTimeout = Duration.milliseconds(300)
     /// How long to wait for the next part of a response before resending the request.
-    static let stall = Duration.seconds(2)
+    static let stallTimeout = Duration.seconds(2)
 
-    private struct Waiting {
+    private struct PendingRequest {
         var peer: ReplicaID
         var ask: Ask
         var deadline: Instant
@@ -39,16 +39,16 @@ final class PeerQuestions {
     }
 
     private unowned let host: NodeHost
-    private var answerer: Answerer?
+    private var requestHandler: RequestHandler?
     private var identifiers = ULIDGenerator(seed: randomBits())
-    private var waiting: [ULID: Waiting] = [:]
+    private var waiting: [ULID: PendingRequest] = [:]
     private var timer: TimerToken?
-    private var memory = AnswerMemory()
-    private var answering = 0
+    private var responseCache = ResponseCache()
+    private var requestsInProgress = 0
 
     init(_ host: NodeHost) { self.host = host }
 
-    func answer(with answerer: @escaping Answerer) { self.answerer = answerer }
+    func answer(with answerer: @escaping RequestHandler) { self.requestHandler = answerer }
 
     func stop() {
         if let timer { host.loop.cancel(timer) }
@@ -58,13 +58,13 @@ final class PeerQuestions {
 
     // MARK: Asking
 
-    /// Sends a request to a peer. Returns nil if the response is late or exceeds `longest`.
+    /// Sends a request to a peer. Returns nil if the response is late or exceeds `maximumResponseSize`.
     func ask(_ peer: ReplicaID, _ what: [UInt8], timeout: Duration) async -> [UInt8]? {
-        guard !host.isStopped, host.peers != nil, what.count <= PeerQuestions.part else { return nil }
+        guard !host.isStopped, host.peers != nil, what.count <= PeerRequests.partSize else { return nil }
         let id = identifiers.next(at: Clock.wall())
         return await withUnsafeContinuation { continuation in
             let now = Clock.instant()
-            waiting[id] = Waiting(
+            waiting[id] = PendingRequest(
                 peer: peer, ask: Ask(id: id, timeout: timeout, what: what), deadline: now + timeout,
                 continuation: continuation, sendAgainAt: now)
             checkRequest(at: id, now)
@@ -80,9 +80,9 @@ final class PeerQuestions {
         waiting[answer.id] = nil
         question.parts += answer.what
         question.nextPart += 1
-        question.sendAgainAt = Clock.instant() + PeerQuestions.stall
+        question.sendAgainAt = Clock.instant() + PeerRequests.stallTimeout
         waiting[answer.id] = question
-        if question.parts.count > PeerQuestions.longest {
+        if question.parts.count > PeerRequests.maximumResponseSize {
             finish(answer.id, nil)
         } else if !answer.hasMore {
             finish(answer.id, question.parts)
@@ -109,13 +109,13 @@ final class PeerQuestions {
             question.lostAt = lostAt
             question.sendAgainAt = now
             waiting[id] = question
-            if now - lostAt >= PeerQuestions.reconnect { finish(id, nil) }
+            if now - lostAt >= PeerRequests.reconnectTimeout { finish(id, nil) }
             return
         }
         question.lostAt = nil
         if now >= question.sendAgainAt {
             // The peer may still be working or sending, so wait a third of the remaining time before resending.
-            question.sendAgainAt = now + max(PeerQuestions.reconnect, (question.deadline - now) / 3)
+            question.sendAgainAt = now + max(PeerRequests.reconnectTimeout, (question.deadline - now) / 3)
             question.parts = []
             question.nextPart = 0
             peers.send(.ask(question.ask), to: question.peer)
@@ -125,7 +125,7 @@ final class PeerQuestions {
 
     private func armTimer() {
         guard timer == nil, !waiting.isEmpty else { return }
-        timer = host.loop.timer(at: Clock.instant() + PeerQuestions.look) { [weak self] in
+        timer = host.loop.timer(at: Clock.instant() + PeerRequests.checkInterval) { [weak self] in
             guard let self else { return }
             timer = nil
             for id in Array(waiting.keys) { checkRequest(at: id, Clock.instant()) }
@@ -136,30 +136,31 @@ final class PeerQuestions {
     // MARK: Answering
 
     func handleRequest(by peer: ReplicaID, _ ask: Ask) {
-        guard let answerer else { return }
+        guard let answerer = requestHandler else { return }
         let now = Clock.instant()
-        switch memory.recall(ask.id, at: now) {
+        switch responseCache.lookUp(ask.id, at: now) {
         case .working: return
         case .answered(let answer): return send(answer, to: peer, ask.id, until: now + ask.timeout)
         case .unknown: break
         }
-        guard answering < PeerQuestions.concurrent else { return }
-        answering += 1
-        memory.begin(ask.id, at: now)
+        guard requestsInProgress < PeerRequests.maximumConcurrentRequests else { return }
+        requestsInProgress += 1
+        responseCache.begin(ask.id, at: now)
         host.loop.spawnLocal {
             var known =
-                await self.host.requestClaims.answer(ask.what, from: peer) ?? self.host.hourly?.answer(peer: ask.what)
+                await self.host.requestClaims.answer(ask.what, from: peer)
+                ?? self.host.hourlyLimits?.answer(peer: ask.what)
             if known == nil { known = RecordsBarrier.answer(ask.what, from: peer, self.host) }
             if known == nil { known = await PeerLookups.answer(ask.what, from: self.host.store?.suppressions) }
-            let answer = if let known { known } else { await answerer(ask.what, peer) }
-            self.answering -= 1
-            self.memory.finish(ask.id, answer, at: Clock.instant())
+            let answer = if let known { known } else { await requestHandler(ask.what, peer) }
+            self.requestsInProgress -= 1
+            self.responseCache.finish(ask.id, answer, at: Clock.instant())
             self.send(answer, to: peer, ask.id, until: now + ask.timeout)
         }
     }
 
     private func send(_ answer: [UInt8], to peer: ReplicaID, _ id: ULID, until deadline: Instant) {
-        guard answer.count <= PeerQuestions.longest else {
+        guard answer.count <= PeerRequests.maximumResponseSize else {
             return host.log(
                 "answer-too-long", .warning,
                 [.init("peer", peer.node), .init("bytes", "\(answer.count)")])
@@ -172,13 +173,13 @@ final class PeerQuestions {
         var sent = 0
         repeat {
             // Send a long response only as fast as the peer reads it.
-            while answer.count > PeerQuestions.urgent, let queued = host.peers?.queued(to: peer),
-                queued > PeerQuestions.window
+            while answer.count > PeerRequests.maximumUrgentSize, let queued = host.peers?.queued(to: peer),
+                queued > PeerRequests.window
             {
                 guard Clock.instant() < deadline, !host.isStopped else { return }
                 do { try await host.loop.sleep(until: Clock.instant() + .milliseconds(5)) } catch { return }
             }
-            let end = min(answer.count, sent + PeerQuestions.part)
+            let end = min(answer.count, sent + PeerRequests.partSize)
             let message = Answer(id: id, part: part, hasMore: end < answer.count, what: Array(answer[sent..<end]))
             host.peers?.send(.answer(message), to: peer)
             part += 1
@@ -188,8 +189,8 @@ final class PeerQuestions {
 }
 
 /// Caches recent requests and their responses, so that a duplicate request is not executed again.
-struct AnswerMemory {
-    enum Recollection { case unknown, working, answered([UInt8]) }
+struct ResponseCache {
+    enum LookupResult { case unknown, working, answered([UInt8]) }
 
     private struct Entry {
         /// Nil while the request is in progress, or if the response was too large to cache.
@@ -197,7 +198,7 @@ struct AnswerMemory {
     }
 
     static let limit = 1000
-    static let age = Duration.seconds(60)
+    static let maximumAge = Duration.seconds(60)
     static let bytes = 64 << 20
 
     private var entries: [ULID: Entry] = [:]
@@ -205,7 +206,7 @@ struct AnswerMemory {
     private var size = 0
 
     /// If a response was too large to cache, its request stays `working`, so duplicates of the request get no response.
-    mutating func recall(_ id: ULID, at now: Instant) -> Recollection {
+    mutating func lookUp(_ id: ULID, at now: Instant) -> LookupResult {
         forget(now)
         guard let entry = entries[id] else { return .unknown }
         return entry.answer.map { .answered($0) } ?? .working
@@ -218,13 +219,14 @@ struct AnswerMemory {
     }
 
     mutating func finish(_ id: ULID, _ answer: [UInt8], at now: Instant) {
-        guard entries[id] != nil, size + answer.count <= AnswerMemory.bytes else { return }
+        guard entries[id] != nil, size + answer.count <= ResponseCache.bytes else { return }
         entries[id]?.answer = answer
         size += answer.count
     }
 
     private mutating func forget(_ now: Instant) {
-        while let oldest = order.first, order.count > AnswerMemory.limit || now - oldest.at > AnswerMemory.age {
+        while let oldest = order.first, order.count > ResponseCache.limit || now - oldest.at > ResponseCache.maximumAge
+        {
             _ = order.popFirst()
             size -= entries.removeValue(forKey: oldest.id)?.answer?.count ?? 0
         }

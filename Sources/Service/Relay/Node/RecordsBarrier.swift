@@ -6,7 +6,7 @@ internal import Primitives
 /// Waits until this node has every cluster record that a majority has confirmed (`queue.md`, 'Cluster records'). Confined to the loop.
 final class RecordsBarrier {
     /// The request's only byte, and the first byte of its response. Admin API requests are JSON and begin with a brace.
-    private static let mark: UInt8 = 4
+    private static let typeByte: UInt8 = 4
     private static let timeout = Duration.seconds(2)
 
     private unowned let host: NodeHost
@@ -19,11 +19,12 @@ final class RecordsBarrier {
         let (host, peers, deadline) = (host, host.livePeers, Clock.instant() + RecordsBarrier.timeout)
         for peer in peers {
             host.loop.spawnLocal {
-                let answer = await host.questions.ask(peer, [RecordsBarrier.mark], timeout: RecordsBarrier.timeout)
+                let answer = await host.peerRequests.ask(
+                    peer, [RecordsBarrier.typeByte], timeout: RecordsBarrier.timeout)
                 guard let answer else { return }
                 var reader = ByteReader(Array(answer.dropFirst()))
                 // Older releases respond with an error.
-                let digest = answer.first == RecordsBarrier.mark ? try? RecordsDigest(from: &reader) : nil
+                let digest = answer.first == RecordsBarrier.typeByte ? try? RecordsDigest(from: &reader) : nil
                 self.digests.append(digest ?? RecordsDigest(heads: []))
             }
         }
@@ -38,9 +39,9 @@ final class RecordsBarrier {
 
     /// Responds to a barrier request with a digest of this node's records. Returns nil for any other request.
     static func answer(_ request: [UInt8], from peer: ReplicaID, _ host: NodeHost) -> [UInt8]? {
-        guard request == [mark] else { return nil }
+        guard request == [typeByte] else { return nil }
         var writer = ByteWriter()
-        writer.write(mark)
+        writer.write(typeByte)
         host.withNode { $0.recordsDigest(for: peer) }.write(to: &writer)
         return writer.bytes
     }

@@ -18,7 +18,7 @@ package final class RelayHandle: @unchecked Sendable {
     package let loop: Loop
     package let log: LogWriter
     package let health: ProcessHealth
-    package let began = Clock.now()
+    package let startedAt = Clock.now()
     package let configuration: Configuration
     package let directory: DataDirectory
     let host: NodeHost
@@ -39,13 +39,13 @@ package final class RelayHandle: @unchecked Sendable {
     /// Why the last reload was refused; nil if it succeeded.
     private let refusedReload = Mutex<String?>(nil)
     /// The current configuration, including reloads. `configuration` is the one from start-up.
-    private let inForce: Mutex<Configuration>
+    private let reloadedConfiguration: Mutex<Configuration>
     /// The configuration as last read from the file, including changes that need a restart.
     private let lastRead: Mutex<Configuration>
     /// The keys of the changed settings that need a restart.
     private let pendingChanges = Mutex<[String]>([])
 
-    struct Parts {
+    struct Components {
         var pipeline: Pipeline
         var server: SMTPServer
         var deliveries: Deliveries
@@ -56,7 +56,7 @@ package final class RelayHandle: @unchecked Sendable {
         var directory: DataDirectory
     }
 
-    init(host: NodeHost, _ parts: Parts) {
+    init(host: NodeHost, _ parts: Components) {
         self.host = host
         loop = host.loop
         log = host.log
@@ -72,13 +72,13 @@ package final class RelayHandle: @unchecked Sendable {
         tracer = parts.tracer
         traceFiles = parts.traceFiles
         configuration = parts.configuration
-        inForce = Mutex(parts.configuration)
+        reloadedConfiguration = Mutex(parts.configuration)
         lastRead = Mutex(parts.configuration)
         directory = parts.directory
         pipeline.activity.reportDeferrals { [weak self] in self?.recordDeferral($0) }
     }
 
-    package var presentConfiguration: Configuration { inForce.withLock { $0 } }
+    package var currentConfiguration: Configuration { reloadedConfiguration.withLock { $0 } }
 
     /// Runs `work` on the loop, and resumes the caller on its own executor.
     package func onLoop<Result: Sendable>(_ work: @escaping @Sendable () -> Result) async -> Result {
@@ -127,7 +127,7 @@ package final class RelayHandle: @unchecked Sendable {
         status.problems += await certificateProblems() + secretFileProblems()
         status.problems += await onLoop { [self] in pipeline.problems + deliveries.problems }
         status.problems += health.problems
-        feedback.proofs.describe(presentConfiguration, in: &status, at: Clock.instant())
+        feedback.monitor.describe(currentConfiguration, in: &status, at: Clock.instant())
         if let reason = refusedReload.withLock({ $0 }) { status.problems.append(.reloadRefused(reason)) }
         let pending = pendingChanges.withLock { $0 }
         if !pending.isEmpty { status.problems.append(.restartNeeded(pending)) }
@@ -206,7 +206,7 @@ package final class RelayHandle: @unchecked Sendable {
             let paths = senders.map { tagged ?? $0.address }
             let result = await deliveries.check(upstream.name, senders: paths, patience: patience)
             // Without further checks, a failure would be shown for ever.
-            if presentConfiguration.delivery.checkInterval != nil {
+            if currentConfiguration.delivery.checkInterval != nil {
                 host.withNode { $0.record(result, of: upstream, senders: senders, at: Clock.now()) }
             }
             return (result, paths)
@@ -245,7 +245,7 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Resets an upstream's reputation at a provider on all nodes. Nil means all upstreams, or all providers.
     package func resetTrust(of upstream: String?, at provider: String?) async {
-        if provider == nil { feedback.proofs.forget(upstream) }
+        if provider == nil { feedback.monitor.forget(upstream) }
         await onLoop { [host] in host.feed(.resetTrust(upstream: upstream, provider: provider)) }
     }
 
@@ -266,7 +266,7 @@ package final class RelayHandle: @unchecked Sendable {
         try await onLoop { [host, pipeline, server, directory, feedback] in
             Result {
                 let names = try host.deliveries?.prepareNames(new, directory)
-                let places = try server.newPlaces(new.smtp)
+                let places = try server.bindNewListeners(new.smtp)
                 if isCheck { return server.close(places) }
                 // From here on nothing fails.
                 feedback.reload(reports)
@@ -297,12 +297,12 @@ package final class RelayHandle: @unchecked Sendable {
     private func withApplicableRoutes(_ file: Configuration) async -> Configuration {
         let node = file.nodeConfiguration(in: directory)
         let isPossible = await onLoop { [host] in host.withNode { $0.canTake(node) } }
-        return isPossible ? file : file.withUpstreamsAndRoutes(of: presentConfiguration)
+        return isPossible ? file : file.withUpstreamsAndRoutes(of: currentConfiguration)
     }
 
     private func recordReload(_ new: Configuration, _ file: Configuration, pending: [String]) -> ReloadOutcome {
         refusedReload.withLock { $0 = nil }
-        inForce.withLock { $0 = new }
+        reloadedConfiguration.withLock { $0 = new }
         let before = lastRead.withLock { configuration in
             defer { configuration = file }
             return configuration

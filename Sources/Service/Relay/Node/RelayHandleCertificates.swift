@@ -6,7 +6,7 @@ package import SMTPServer
 internal import Synchronization
 
 /// A certificate that this node presents to clients or to an upstream.
-package struct ShownCertificate: Hashable, Sendable {
+package struct PresentedCertificate: Hashable, Sendable {
     var loaded: LoadedCertificate
     /// Nil for a server certificate.
     package var upstream: String?
@@ -17,17 +17,17 @@ package struct ShownCertificate: Hashable, Sendable {
 
 extension RelayHandle {
     /// The certificates in use, one for each file.
-    package func certificates() async -> [ShownCertificate] {
+    package func certificates() async -> [PresentedCertificate] {
         var files: Set<String> = []
         return await loadedCertificates().filter { files.insert($0.file).inserted }
     }
 
-    func loadedCertificates() async -> [ShownCertificate] {
+    func loadedCertificates() async -> [PresentedCertificate] {
         let (smtp, upstreams) = await onLoop { [self] in
             (server.tls?.server.certificates ?? [], deliveries.certificates)
         }
         let http = certificateWatch.withLock { $0.listeners }.compactMap(\.certificate)
-        return (smtp + http).map { ShownCertificate(loaded: $0) } + upstreams
+        return (smtp + http).map { PresentedCertificate(loaded: $0) } + upstreams
     }
 
     package func handshakes() async -> Handshakes { await onLoop { [server] in server.handshakes } }

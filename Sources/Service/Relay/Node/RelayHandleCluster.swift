@@ -15,7 +15,7 @@ extension RelayHandle {
 
     /// Sends a request to a peer; nil if the complete response does not arrive in time.
     package func ask(_ peer: ReplicaID, what: [UInt8], timeout: Duration) async -> [UInt8]? {
-        await onLoopAsync { await $0.questions.ask(peer, what, timeout: timeout) }
+        await onLoopAsync { await $0.peerRequests.ask(peer, what, timeout: timeout) }
     }
 
     package func holders(ofKeyWithHash hash: UInt64) async -> KeyHolders? {
@@ -24,7 +24,7 @@ extension RelayHandle {
 
     /// Sets the handler for peers' requests. Duplicates of a request reach it only once.
     package func answerPeers(with answerer: @escaping @Sendable ([UInt8], ReplicaID) async -> [UInt8]) async {
-        await onLoop { [host] in host.questions.answer(with: answerer) }
+        await onLoop { [host] in host.peerRequests.answer(with: answerer) }
     }
 
     /// The peer connections, and the recently refused peers. Both are empty on a single node.
@@ -120,7 +120,7 @@ extension RelayHandle {
         if configuration.cluster.listen != nil, await read({ !$0.records(prefix: "alert/", at: $1).isEmpty }) {
             // An idle node stops faster than gossip spreads, and its peers would raise an alert. Wait for three heartbeats.
             await onLoop { [host] in host.feed(.describe("stopping", [1])) }
-            try? await Task.sleep(for: min(presentConfiguration.cluster.lease * 3 / 8, .seconds(4)))
+            try? await Task.sleep(for: min(currentConfiguration.cluster.lease * 3 / 8, .seconds(4)))
         }
         await onLoopAsync { await $0.drainToStop() }
     }

@@ -6,13 +6,13 @@ internal import Routing
 extension RelayHandle {
     /// Publishes the configuration's checksums again, because a password file has changed without a reload.
     package func describeSecrets() async {
-        let description = presentConfiguration.gossip
+        let description = currentConfiguration.gossip
         await onLoop { [host] in host.describe(description) }
     }
 
     /// Checks the upstreams' token and password files, so that `status` reports a broken file before a login fails.
     func secretFileProblems() -> [Problem] {
-        presentConfiguration.upstreams.compactMap { upstream in
+        currentConfiguration.upstreams.compactMap { upstream in
             guard let file = upstream.login?.files.first?.path else { return nil }
             // `AccessTokens` reports the files of an OAuth client.
             if case .oauth = upstream.login?.secret { return nil }

@@ -72,9 +72,9 @@ package struct PeerStatus: Hashable, Sendable {
     package var id: ReplicaID?
     package var address: String
     /// The outgoing connection is established.
-    package var isReached: Bool
+    package var hasOutgoingConnection: Bool
     /// The incoming connection is established.
-    package var isHeard: Bool
+    package var hasIncomingConnection: Bool
     /// When the peer last connected or disconnected; nil if no node has answered at this address.
     package var since: WallTime?
     package var incarnation: UInt64?
@@ -89,7 +89,7 @@ package struct PeerStatus: Hashable, Sendable {
     /// The share of packets to the peer that were retransmitted in the last 30 s.
     package var packetLoss = 0.0
 
-    package var isConnected: Bool { isReached || isHeard }
+    package var isConnected: Bool { hasOutgoingConnection || hasIncomingConnection }
 }
 
 /// A peer connection that either side refused, which `status` reports as a problem.

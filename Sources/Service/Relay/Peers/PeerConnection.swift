@@ -27,10 +27,10 @@ final class PeerConnection {
     private var queuedHere = 0
     private var isPumping = false
     /// Why this node closed the connection. It overrides whatever the reading task observes.
-    private var decided: ProcessWatch.End?
+    private var closeReason: ProcessWatch.End?
 
     init(
-        _ greeted: Greeted, with peer: Peer, origin: Origin, _ peers: Peers
+        _ greeted: GreetedConnection, with peer: Peer, origin: Origin, _ peers: Peers
     ) {
         connection = greeted.connection
         secret = greeted.secret
@@ -43,7 +43,7 @@ final class PeerConnection {
 
     /// The number of bytes that have not been passed to the kernel yet.
     var queued: Int { queuedHere + connection.queuedOutput }
-    var isOpen: Bool { connection.isOpen && decided == nil }
+    var isOpen: Bool { connection.isOpen && closeReason == nil }
 
     func sampleLoss() { loss.sample(connection) }
 
@@ -87,7 +87,7 @@ final class PeerConnection {
         while isOpen, !(urgent.isEmpty && bulk.isEmpty) {
             let before = connection.queuedOutput
             do throws(ConnectionError) {
-                try await connection.flush(until: .lowWater, deadline: Clock.instant() + peers.limits.silence)
+                try await connection.flush(until: .lowWater, deadline: Clock.instant() + peers.limits.disconnectAfter)
             } catch .timedOut where connection.queuedOutput < before {
                 continue  // slow, but making progress
             } catch .timedOut {
@@ -118,7 +118,7 @@ final class PeerConnection {
 
     /// Closes the connection. The reading task then reports `end` as the reason.
     func end(_ end: ProcessWatch.End) {
-        if decided == nil { decided = end }
+        if closeReason == nil { closeReason = end }
         connection.close()
     }
 
@@ -134,7 +134,7 @@ final class PeerConnection {
         urgent = Deque()
         bulk = Deque()
         queuedHere = 0
-        peers.handleDisconnect(self, decided ?? end)
+        peers.handleDisconnect(self, closeReason ?? end)
     }
 
     private func receive() async -> ProcessWatch.End {
@@ -162,12 +162,12 @@ final class PeerConnection {
     /// Waits for input. Returns how the connection ended, or nil if it is still alive.
     private func readMore() async -> ProcessWatch.End? {
         do throws(ConnectionError) {
-            guard try await connection.readMore(deadline: peer.heardAt + peers.limits.silence) else {
+            guard try await connection.readMore(deadline: peer.heardAt + peers.limits.disconnectAfter) else {
                 return ended(orElse: .endOfFile)
             }
         } catch .timedOut {
             // The peer may have sent data on the other connection meanwhile.
-            guard peer.heardAt + peers.limits.silence <= Clock.instant() else { return nil }
+            guard peer.heardAt + peers.limits.disconnectAfter <= Clock.instant() else { return nil }
             return .timedOut
         } catch {
             return ended(by: error)
@@ -203,7 +203,7 @@ extension Message {
     var isBulk: Bool {
         switch self {
         case .append, .fetched: true
-        case .answer(let answer): answer.part > 0 || answer.what.count > PeerQuestions.urgent
+        case .answer(let answer): answer.part > 0 || answer.what.count > PeerRequests.maximumUrgentSize
         default: false
         }
     }

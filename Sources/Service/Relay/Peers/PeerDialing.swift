@@ -4,7 +4,7 @@ internal import Primitives
 
 /// Outgoing connections to peers: TCP connect, TLS handshake and the exchange of `Hello` messages.
 extension Peers {
-    enum Dialed: Sendable {
+    enum DialResult: Sendable {
         case greeted(ReplicaID)
         /// The address leads to this process.
         case ourselves
@@ -19,7 +19,7 @@ extension Peers {
     }
 
     /// Connects to an address. `peer` is the node expected there, if known.
-    func dial(_ address: HostPort, for peer: ReplicaID?, limits: Limits.Dial) async -> Dialed {
+    func dial(_ address: HostPort, for peer: ReplicaID?, limits: Limits.Dial) async -> DialResult {
         do throws(ResolveError) {
             // One host name may resolve to several nodes.
             return await dial(address, at: shuffled(try await resolve(address)), for: peer, limits: limits)
@@ -33,7 +33,7 @@ extension Peers {
     }
 
     private func dial(_ address: HostPort, at targets: [SocketAddress], for peer: ReplicaID?, limits: Limits.Dial) async
-        -> Dialed
+        -> DialResult
     {
         let connection: Connection
         switch await connect(to: targets, within: limits.connect) {
@@ -58,13 +58,13 @@ extension Peers {
         }
     }
 
-    private struct ConnectFailure: Error { var result: Dialed }
+    private struct ConnectFailure: Error { var result: DialResult }
 
     /// Connects to the first address that accepts. The result is `.refused` only if all of them refuse.
     private func connect(to targets: [SocketAddress], within limit: Duration) async -> Result<
         Connection, ConnectFailure
     > {
-        var failure = Dialed.refused
+        var failure = DialResult.refused
         for target in targets {
             do throws(ConnectionError) {
                 let connection = try await Connection.connect(
@@ -95,6 +95,6 @@ extension Peers {
 
     func setSocketOptions(_ connection: Connection) {
         connection.limitUnsent(to: Limits.unsent)
-        connection.giveUp(after: limits.silence)
+        connection.giveUp(after: limits.disconnectAfter)
     }
 }

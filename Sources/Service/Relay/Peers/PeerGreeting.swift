@@ -10,11 +10,11 @@ internal import Primitives
 ///     validates it                        ◀─── Hello (with the reason for a refusal, if any)
 ///     Hello, only to refuse               ───▶
 struct GreetingFailure: Error {
-    let dialed: Peers.Dialed
+    let dialed: Peers.DialResult
 }
 
 /// A connection on which both nodes have accepted each other's `Hello`.
-struct Greeted {
+struct GreetedConnection {
     let connection: Connection
     /// The peer's `Hello`.
     let hello: Hello
@@ -29,7 +29,7 @@ extension Peers {
 
     func greetAsDialer(
         _ connection: Connection, _ peer: ReplicaID?, _ address: HostPort, _ deadline: Instant
-    ) async throws(GreetingFailure) -> Greeted {
+    ) async throws(GreetingFailure) -> GreetedConnection {
         let about = peer.map { "\($0.node) (\(address))" } ?? address.description
         let secret: String
         do throws(PresharedTLSError) {
@@ -64,7 +64,7 @@ extension Peers {
         do throws(Acquaintances.Refusal) {
             try validate(theirs)
         } catch {
-            let reason = words(for: error, theirs)
+            let reason = describe(for: error, theirs)
             if !isOtherVersion(theirs, than: spoken) {
                 warn(
                     "peer-refused", about: "\(theirs.from.node) (\(address))", reason, remedy: Peers.remedy(for: error),
@@ -73,17 +73,17 @@ extension Peers {
             await sendRefusal(connection, hello(to: theirs.from, refusal: reason, cause(of: error, theirs)))
             throw GreetingFailure(dialed: .rejected(reason, nil))
         }
-        return Greeted(connection: connection, hello: theirs, secret: secret, reader: reader)
+        return GreetedConnection(connection: connection, hello: theirs, secret: secret, reader: reader)
     }
 
-    private func explain(_ error: PresharedTLSError, at about: String) -> Dialed {
+    private func explain(_ error: PresharedTLSError, at about: String) -> DialResult {
         switch error {
         case .noSharedKey:
             let reason = "the cluster secrets do not match: compare cluster.secretFiles"
-            warnRefused(by: about, reason, remedy: Peers.sameSecret)
+            warnRefused(by: about, reason, remedy: Peers.sameSecretRemedy)
             return .rejected(reason, nil)
         case .otherContext:
-            warnRefused(by: about, otherName, remedy: Peers.sameName)
+            warnRefused(by: about, otherName, remedy: Peers.sameNameRemedy)
             return .rejected(otherName, nil)
         case .otherProtocol(let text):
             let reason = "no Baton node responds at this address (\(text))"
@@ -110,7 +110,7 @@ extension Peers {
         await adopt(greeted, .accepted).run()
     }
 
-    private func greetAsAcceptor(_ connection: Connection, _ deadline: Instant) async -> Greeted? {
+    private func greetAsAcceptor(_ connection: Connection, _ deadline: Instant) async -> GreetedConnection? {
         // Omit the port, which differs for each connection, so that repeated warnings are recognised.
         let about = connection.peer.host
         let secret: String
@@ -121,9 +121,9 @@ extension Peers {
             case .noSharedKey:
                 warn(
                     "peer-refused", about: nameOfNode(at: connection), "the peer does not have the cluster secret",
-                    remedy: Peers.sameSecret)
+                    remedy: Peers.sameSecretRemedy)
             case .otherContext:
-                warn("peer-refused", about: nameOfNode(at: connection), otherName, remedy: Peers.sameName)
+                warn("peer-refused", about: nameOfNode(at: connection), otherName, remedy: Peers.sameNameRemedy)
             case .otherProtocol(let text):
                 warn("peer-refused", about: about, "the peer does not use the Baton protocol (\(text))")
             case .connection(.timedOut): warn("peer-refused", about: about, "the peer did not finish the handshake")
@@ -138,7 +138,7 @@ extension Peers {
             let (refusal, remedy, cause) = refusal(of: theirs, on: connection)
             try await sendHello(hello(to: theirs.from, refusal: refusal ?? "", cause), on: connection, deadline)
             guard let refusal else {
-                return Greeted(connection: connection, hello: theirs, secret: secret, reader: reader)
+                return GreetedConnection(connection: connection, hello: theirs, secret: secret, reader: reader)
             }
             if refusal.isEmpty { return nil }
             if isMeantForAnother(theirs) { connection.write(Wire.notHere) }
@@ -170,7 +170,7 @@ extension Peers {
             try validate(hello, acceptedOn: connection)
             return (nil, "", .other)
         } catch {
-            return (words(for: error, hello), Peers.remedy(for: error), cause(of: error, hello))
+            return (describe(for: error, hello), Peers.remedy(for: error), cause(of: error, hello))
         }
     }
 
@@ -283,7 +283,7 @@ enum HelloError: Error {
         if case .timedOut = error { self = .timedOut } else { self = .ended }
     }
 
-    var dialed: Peers.Dialed {
+    var dialed: Peers.DialResult {
         switch self {
         case .malformed(let reason): .rejected(reason, nil)
         case .timedOut: .hung("the peer accepted the connection but sent nothing (paused or overloaded?)")

@@ -10,7 +10,7 @@ final class PeerLink {
     var isSeed: Bool
     private unowned let peers: Peers
     /// The peer that last answered at this address, or that is expected there.
-    private(set) var met: ReplicaID?
+    private(set) var lastPeer: ReplicaID?
     /// The address leads to this node.
     private(set) var isOurselves = false
     /// Why the last connection attempt failed.
@@ -20,7 +20,7 @@ final class PeerLink {
     init(_ address: HostPort, of peer: ReplicaID?, _ peers: Peers) {
         self.address = address
         isSeed = peer == nil
-        met = peer
+        lastPeer = peer
         self.peers = peers
     }
 
@@ -39,14 +39,14 @@ final class PeerLink {
         while !Task.isCancelled, !peers.isStopped {
             // Redial a peer that has gone quiet even while connected: after a partition heals, TCP's retransmission backoff can
             // stall the old connection for as long as the partition lasted.
-            if let met, let peer = peers.peers[met], peer.dialed != nil, !peers.isQuiet(peer) {
-                await peer.waitForDialedConnectionToEnd(or: peer.heardAt + peers.limits.quiet, on: peers.loop)
-                if peer.dialed == nil { guard await rest(for: pause) else { return } }
+            if let met = lastPeer, let peer = peers.peers[lastPeer], peer.dialed != nil, !peers.isQuiet(peer) {
+                await peer.waitForDialedConnectionToEnd(or: peer.heardAt + peers.limits.redialAfter, on: peers.loop)
+                if peer.dialed == nil { guard await sleepWithJitter(for: pause) else { return } }
                 continue  // the peer may have sent data meanwhile, or been reached by a probe or another link
             }
-            switch await peers.dial(address, for: met, limits: peers.limits.dial) {
+            switch await peers.dial(address, for: lastPeer, limits: peers.limits.dial) {
             case .greeted(let peer):
-                met = peer
+                lastPeer = peer
                 isOurselves = false
                 failure = nil
                 pause = peers.limits.firstPause
@@ -60,17 +60,17 @@ final class PeerLink {
             case .rejected(let reason, let who):
                 failure = reason
                 // A seed's address may lead to another node by now.
-                if who != nil || isSeed { met = who }
+                if who != nil || isSeed { lastPeer = who }
             case .refused: failure = "\(address): connection refused (is its node running?)"
             case .hung(let reason), .endedEarly(let reason): failure = "\(address): \(reason)"
             }
-            guard await rest(for: pause) else { return }
+            guard await sleepWithJitter(for: pause) else { return }
             pause = min(pause * 2, peers.limits.longestPause)
         }
     }
 
     /// Sleeps for `pause` with jitter. Returns false if the link was stopped.
-    private func rest(for pause: Duration) async -> Bool {
+    private func sleepWithJitter(for pause: Duration) async -> Bool {
         do {
             try await peers.loop.sleep(until: Clock.instant() + peers.jitter(pause))
             return true

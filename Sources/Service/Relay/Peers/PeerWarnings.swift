@@ -47,17 +47,17 @@ struct PeerWarnings {
 }
 
 extension Peers {
-    static let sameSecret =
+    static let sameSecretRemedy =
         "put the same secret first in cluster.secretFiles on all nodes, then: systemctl reload baton"
-    static let sameName = "give all nodes the same cluster.name"
-    private static let newDisk =
+    static let sameNameRemedy = "give all nodes the same cluster.name"
+    private static let newDiskRemedy =
         "stop it; it can rejoin only with an empty data directory. The others have its mail, unless you accepted "
         + "a loss: only then rescue it with baton journal export OUT"
 
     static func remedy(for refusal: Acquaintances.Refusal) -> String {
         switch refusal {
-        case .otherCluster: sameName
-        case .forgotten: newDisk
+        case .otherCluster: sameNameRemedy
+        case .forgotten: newDiskRemedy
         // The original and its copy refuse each other, so neither can be named as the one to stop.
         case .ourselves, .olderProcess: "stop the process that uses the copied data directory"
         case .clone: "stop the refused process, and give it an empty data directory"
@@ -81,7 +81,7 @@ extension Peers {
     }
 
     /// Describes a refusal. Both nodes log the text, so it names them instead of saying 'we' or 'you'.
-    func words(for refusal: Acquaintances.Refusal, _ hello: Hello) -> String {
+    func describe(for refusal: Acquaintances.Refusal, _ hello: Hello) -> String {
         let (me, them) = (settings.me.node, hello.from.node)
         return switch refusal {
         case .otherCluster(let theirs):
@@ -114,7 +114,7 @@ extension Peers {
 }
 
 extension ProcessWatch.End {
-    var words: String {
+    var displayText: String {
         switch self {
         case .endOfFile: "the peer closed the connection"
         case .reset: "the peer reset the connection"

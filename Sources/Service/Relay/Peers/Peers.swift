@@ -20,12 +20,12 @@ package final class Peers {
     private(set) var secrets: ClusterSecrets
     private let report: Report
     private let sink: (ClusterEvent) -> Void
-    private let live: () -> [ReplicaID]
+    private let liveReplicas: () -> [ReplicaID]
     private let isForgotten: (ReplicaID) -> Bool
     /// Called if the listener fails. The process must then exit, because peers that probe it would conclude that it is dead.
     package var listenerFailed: ((String) -> Void)?
     /// Called when a peer has reported its wall clock.
-    var clockHeard: () -> Void = {}
+    var onPeerClock: () -> Void = {}
     /// See `VersionGate.isNewCluster`.
     package var isNewCluster: () -> Bool = { true }
     var answerJoin: Joining.Responder?
@@ -36,14 +36,14 @@ package final class Peers {
     private var listener: Listener?
     /// Incoming connections that are still in the handshake, oldest first.
     private var ungreeted: [Connection] = []
-    private var knocks: Set<ReplicaID> = []
+    private var activeProbes: Set<ReplicaID> = []
     private var warnings = PeerWarnings()
     /// Clock offset warnings. They are separate from `warnings`, which `status` reports as refusals.
     private var clockWarnings = PeerWarnings()
     private var random: SeededRandom
     private(set) var isStopped = false
 
-    /// `live` returns the peers that gossip considers alive. `isForgotten` tests for `baton node forget`.
+    /// `liveReplicas` returns the peers that gossip considers alive. `isForgotten` tests for `baton node forget`.
     package init(
         loop: Loop, settings: Settings, secrets: ClusterSecrets, resolver: Resolver, seed: UInt64,
         report: @escaping Report,
@@ -56,7 +56,7 @@ package final class Peers {
         self.resolver = resolver
         self.report = report
         sink = feed
-        self.live = live
+        self.liveReplicas = live
         self.isForgotten = isForgotten
         random = SeededRandom(seed: seed)
         acquaintances = Acquaintances(
@@ -87,10 +87,10 @@ package final class Peers {
     /// Dials new seeds, drops removed ones at which no peer has answered, and adapts the timeouts to the lease.
     func reload(seeds: [HostPort], lease: Duration) {
         settings.seeds = seeds
-        settings.limits.follow(lease)
+        settings.limits.adaptToLease(lease)
         for (address, link) in links where link.isSeed && !seeds.contains(address) {
             link.isSeed = false
-            guard link.met == nil else { continue }
+            guard link.lastPeer == nil else { continue }
             link.stop()
             links[address] = nil
         }
@@ -135,7 +135,7 @@ package final class Peers {
 
     /// Disconnects from a peer that was removed permanently (`baton node forget`), and stops dialing it.
     package func forget(_ id: ReplicaID) {
-        for (address, link) in links where link.met == id && !link.isSeed {
+        for (address, link) in links where link.lastPeer == id && !link.isSeed {
             link.stop()
             links[address] = nil
         }
@@ -172,7 +172,8 @@ package final class Peers {
             for connection in [peer.dialed, peer.accepted].compactMap(\.self) where isOutdated(connection) {
                 warn(
                     "peer-refused", about: "\(peer.id.node) (\(connection.connection.peer.host))",
-                    "the peer still uses a secret that is no longer in cluster.secretFiles", remedy: Peers.sameSecret)
+                    "the peer still uses a secret that is no longer in cluster.secretFiles",
+                    remedy: Peers.sameSecretRemedy)
                 connection.end(.closedByUs)
             }
         }
@@ -180,17 +181,17 @@ package final class Peers {
 
     /// Probes whether a peer's process is alive by connecting to it, and reports the result. The connection is kept.
     package func probeLiveness(_ id: ReplicaID) {
-        guard !isStopped, knocks.insert(id).inserted else { return }
+        guard !isStopped, activeProbes.insert(id).inserted else { return }
         loop.spawnLocal {
             let result = await self.probe(id)
-            self.knocks.remove(id)
+            self.activeProbes.remove(id)
             self.feed(.knocked(id, result))
         }
     }
 
     private func probe(_ id: ReplicaID) async -> ProcessWatch.Knock {
         guard let known = peers[id]?.endpoint, let address = HostPort(text: known.description) else { return .hung }
-        switch await dial(address, for: id, limits: .knock) {
+        switch await dial(address, for: id, limits: .livenessProbe) {
         case .greeted(let peer): return peer == id ? .greeted : .hung
         case .refused: return .refused
         case .endedEarly: return .endedEarly
@@ -226,7 +227,7 @@ package final class Peers {
     func validate(_ hello: Hello, acceptedOn connection: Connection? = nil) throws(Acquaintances.Refusal) {
         if isClone(hello, connection) { throw .clone }
         if hello.cluster == settings.cluster, isForgotten(hello.from) { throw .forgotten }
-        try acquaintances.greet(hello, live: live().filter { $0 != settings.me })
+        try acquaintances.greet(hello, live: liveReplicas().filter { $0 != settings.me })
     }
 
     /// Detects a copied data directory: a newer incarnation connects from another address while the older one is still active.
@@ -240,7 +241,7 @@ package final class Peers {
     }
 
     /// Attaches a connection to its peer after the handshake, replacing any older one in the same direction.
-    func adopt(_ greeted: Greeted, _ origin: PeerConnection.Origin) -> PeerConnection {
+    func adopt(_ greeted: GreetedConnection, _ origin: PeerConnection.Origin) -> PeerConnection {
         let (now, hello) = (Clock.now(), greeted.hello)
         let peer = peers[hello.from] ?? Peer(hello.from, address: hello.address, since: now.wall)
         peers[hello.from] = peer
@@ -272,7 +273,7 @@ package final class Peers {
     }
 
     /// The peer's verified listening address: the dialed address, or the advertised one if the connection came from the same IP.
-    private func endpoint(_ greeted: Greeted, _ origin: PeerConnection.Origin) -> SocketAddress? {
+    private func endpoint(_ greeted: GreetedConnection, _ origin: PeerConnection.Origin) -> SocketAddress? {
         let remote = greeted.connection.peer
         if origin == .dialed { return remote }
         guard let claimed = SocketAddress(greeted.hello.address), claimed.address == remote.address else { return nil }
@@ -287,7 +288,7 @@ package final class Peers {
     ) {
         let isLater = incarnation > peer.incarnation
         let wasCut = isQuiet(peer) || origin == .accepted && peer.accepted != nil
-        func endsToo(_ other: PeerConnection) -> Bool { isLater || wasCut && now - other.since >= limits.quiet }
+        func endsToo(_ other: PeerConnection) -> Bool { isLater || wasCut && now - other.since >= limits.redialAfter }
         if let dialed = peer.dialed, origin == .dialed || endsToo(dialed) {
             dialed.discard()
             peer.dialed = nil
@@ -299,7 +300,7 @@ package final class Peers {
         }
     }
 
-    func isQuiet(_ peer: Peer) -> Bool { Clock.instant() >= peer.heardAt + limits.quiet }
+    func isQuiet(_ peer: Peer) -> Bool { Clock.instant() >= peer.heardAt + limits.redialAfter }
 
     /// Repeats the `Hello` periodically to keep the clock offsets current, because clocks can be set at any time.
     private func refreshLater() {
@@ -335,7 +336,7 @@ package final class Peers {
     private func compareClocks(_ peer: Peer, _ hello: Hello) {
         let now = Clock.systemNow()
         peer.clockOrigin = Now(instant: now.instant, wall: hello.wall).origin
-        clockHeard()
+        onPeerClock()
         let offset = hello.wall - now.wall
         let ahead = offset.milliseconds
         guard abs(ahead) > Limits.clockTolerance.milliseconds,
@@ -361,7 +362,7 @@ package final class Peers {
         }
         guard !peer.isConnected, !isStopped else { return }
         peer.since = Clock.wall()
-        report("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.words)])
+        report("peer-lost", .warning, [.init("peer", peer.id.node), .init("reason", end.displayText)])
         feed(.disconnected(peer.id, end))
     }
 
@@ -371,7 +372,7 @@ package final class Peers {
 
     /// Tracks a new connection. At the limit it aborts the oldest, since a real peer's handshake takes milliseconds.
     func admit(_ connection: Connection) {
-        if ungreeted.count >= limits.ungreeted {
+        if ungreeted.count >= limits.maximumUngreeted {
             ungreeted.removeFirst().abort()
             warn(
                 "peer-refused", about: connection.peer.host, "too many connections that have not identified themselves")
@@ -409,7 +410,8 @@ package final class Peers {
     package var status: [PeerStatus] {
         var shown = peers.values.map { peer in
             PeerStatus(
-                id: peer.id, address: peer.address, isReached: peer.dialed != nil, isHeard: peer.accepted != nil,
+                id: peer.id, address: peer.address, hasOutgoingConnection: peer.dialed != nil,
+                hasIncomingConnection: peer.accepted != nil,
                 since: peer.since, incarnation: peer.incarnation == 0 ? nil : peer.incarnation,
                 protocols: peer.protocols, formats: peer.formats,
                 clockOffset: peer.clockOrigin.map { $0 - Clock.systemNow().origin },
@@ -417,11 +419,13 @@ package final class Peers {
                 queued: (peer.dialed?.queued ?? 0) + (peer.accepted?.queued ?? 0),
                 packetLoss: peer.sending?.loss.share ?? 0)
         }
-        for link in links.values where link.met == nil && !link.isOurselves {
+        for link in links.values where link.lastPeer == nil && !link.isOurselves {
             let address = link.address.description
             guard !shown.contains(where: { $0.address == address }) else { continue }
             shown.append(
-                PeerStatus(address: address, isReached: false, isHeard: false, problem: link.failure, queued: 0))
+                PeerStatus(
+                    address: address, hasOutgoingConnection: false, hasIncomingConnection: false, problem: link.failure,
+                    queued: 0))
         }
         return shown.sorted { ($0.id?.node ?? "~", $0.address) < ($1.id?.node ?? "~", $1.address) }
     }

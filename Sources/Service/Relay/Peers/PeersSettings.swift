@@ -40,26 +40,26 @@ extension Peers {
         package var greeting = Duration.seconds(5)
         package var connect = Duration.seconds(2)
         /// How many incoming connections may be in the handshake at once.
-        package var ungreeted = 128
+        package var maximumUngreeted = 128
         /// A peer is disconnected if more bytes than this are queued for it.
         package var queued = 32 << 20
         /// A peer that sends nothing for this long is disconnected. Heartbeats are sent eight times per lease.
-        package var silence: Duration
+        package var disconnectAfter: Duration
         /// A peer that sends nothing for this long is redialed.
-        package var quiet: Duration
+        package var redialAfter: Duration
         /// The grace period for replacing connections whose secret was removed. After it they are closed.
         package var oldSecret = Duration.seconds(5)
         package var firstPause = Duration.milliseconds(50)
         package var longestPause = Duration.seconds(1)
 
         package init(lease: Duration) {
-            silence = lease * 5
-            quiet = lease * 3 / 2
+            disconnectAfter = lease * 5
+            redialAfter = lease * 3 / 2
         }
 
-        mutating func follow(_ lease: Duration) {
+        mutating func adaptToLease(_ lease: Duration) {
             let new = Limits(lease: lease)
-            (silence, quiet) = (new.silence, new.quiet)
+            (disconnectAfter, redialAfter) = (new.disconnectAfter, new.redialAfter)
         }
 
         /// While a connection buffers more bytes than this, further messages wait in `PeerConnection`'s queues.
@@ -77,7 +77,7 @@ extension Peers {
             var connect: Duration
             var greeting: Duration
             /// For liveness probes. A running peer sends its `Hello` in milliseconds, and a paused one never does.
-            static let knock = Dial(connect: ProcessWatch.connectLimit, greeting: .seconds(1))
+            static let livenessProbe = Dial(connect: ProcessWatch.connectLimit, greeting: .seconds(1))
         }
 
         var dial: Dial { Dial(connect: connect, greeting: greeting) }

@@ -192,9 +192,9 @@ package final class DataDirectory: Sendable {
     // MARK: Metadata files
 
     static let ledgerName = "ledger"
-    static let acquaintedName = "acquainted"
+    static let knownPeersName = "acquainted"
     static let recordsName = "records"
-    static let madeName = "made"
+    static let createdJournalsName = "made"
     static let progressName = "progress"
     static let rescuedSuffix = ".rescued"
     private static let progressMagic: UInt32 = 0x5052_4731
@@ -215,25 +215,25 @@ package final class DataDirectory: Sendable {
     }
 
     /// The journals whose files should exist. The list has its own file, because the ledger's format cannot change.
-    func loadMade() throws(FileError) -> Set<JournalID> {
-        guard let bytes = try readFile(path + "/" + DataDirectory.madeName) else { return [] }
+    func loadCreatedJournals() throws(FileError) -> Set<JournalID> {
+        guard let bytes = try readFile(path + "/" + DataDirectory.createdJournalsName) else { return [] }
         let lines = String(decoding: bytes, as: UTF8.self).split(separator: "\n")
         return Set(lines.compactMap { ULID(text: $0).map(JournalID.init) })
     }
 
     func store(made: Set<JournalID>) throws(FileError) {
         let lines = made.sorted().map { "\($0)\n" }.joined()
-        try writeFile(DataDirectory.madeName, in: path, Array(lines.utf8))
+        try writeFile(DataDirectory.createdJournalsName, in: path, Array(lines.utf8))
     }
 
     /// Nil if the file is damaged. The node then rediscovers its peers.
-    func loadAcquainted() throws(FileError) -> [Acquaintance]? {
-        guard let bytes = try readFile(path + "/" + DataDirectory.acquaintedName) else { return [] }
+    func loadKnownPeers() throws(FileError) -> [Acquaintance]? {
+        guard let bytes = try readFile(path + "/" + DataDirectory.knownPeersName) else { return [] }
         return Acquaintance.decode(bytes)
     }
 
     func store(_ acquainted: [Acquaintance]) throws(FileError) {
-        try writeFile(DataDirectory.acquaintedName, in: path, Acquaintance.encode(acquainted))
+        try writeFile(DataDirectory.knownPeersName, in: path, Acquaintance.encode(acquainted))
     }
 
     /// Nil if the file is damaged.

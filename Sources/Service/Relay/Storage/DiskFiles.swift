@@ -71,7 +71,7 @@ extension DiskThread {
     private func finishRemoval(_ journal: JournalID) throws(FileError) {
         try synchronizeDirectory(directory.journalsPath)
         files.set(journal, nil)
-        made.remove(journal)
+        createdJournals.remove(journal)
         if deleting.removeValue(forKey: journal) == true { queue.append(.request(.forgetTombstone(journal))) }
     }
 
@@ -178,7 +178,7 @@ extension DiskThread {
         new.promises[journal] = nil
         new.damaged.remove(journal)
         open[journal] = nil
-        made.remove(journal)
+        createdJournals.remove(journal)
         try store(new)
     }
 
@@ -190,8 +190,8 @@ extension DiskThread {
         compactions[journal]?.isObsolete = true
         open[journal] = nil
         files.set(journal, nil)
-        made.remove(journal)
-        try withReserve { () throws(FileError) in try directory.store(made: made) }
+        createdJournals.remove(journal)
+        try withReserve { () throws(FileError) in try directory.store(made: createdJournals) }
     }
 
     // MARK: Reading

@@ -31,7 +31,7 @@ final class DiskThread: @unchecked Sendable {
         /// Passes events to the node. Called on the disk thread and the reader thread.
         var report: @Sendable ([NodeEvent]) -> Void
         /// Called on the disk thread for any error other than a full disk. It returns only in tests.
-        var broken: @Sendable (FileError) -> Void
+        var onDiskFailure: @Sendable (FileError) -> Void
     }
 
     let files: JournalFiles
@@ -51,7 +51,7 @@ final class DiskThread: @unchecked Sendable {
     /// Retired journals whose files could not be deleted. Deletion is retried at each check of free space.
     var failedDeletions: Set<JournalID> = []
     /// Journals whose files were created here and not deleted since.
-    var made: Set<JournalID>
+    var createdJournals: Set<JournalID>
     var reserve: Reserve
     var spare = Spare.none
     var buffer: [UInt8] = []
@@ -73,7 +73,7 @@ final class DiskThread: @unchecked Sendable {
     ) {
         self.directory = directory
         self.ledger = ledger
-        self.made = made
+        self.createdJournals = made
         self.files = files
         self.chunk = chunk
         self.helpers = helpers
@@ -189,7 +189,7 @@ final class DiskThread: @unchecked Sendable {
                 case .single: try performSingly()
                 }
             } catch {
-                return helpers.broken(error)
+                return helpers.onDiskFailure(error)
             }
             reportIfSlow()
             reportEvents()

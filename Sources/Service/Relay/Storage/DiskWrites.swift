@@ -9,7 +9,7 @@ extension DiskThread {
     /// Frames are combined into system calls of at most this many bytes.
     private static let bufferSize = 1 << 20
     /// Above this many files, all are written before any is synced, so that the syncs share file system commits.
-    private static let fewFiles = 16
+    private static let batchedSyncThreshold = 16
 
     /// Contiguous writes to one file.
     private struct Run {
@@ -38,7 +38,7 @@ extension DiskThread {
         // A file that grew needs a full sync, so that later writes find their blocks allocated.
         do throws(FileError) {
             try withReserve { () throws(FileError) in
-                if isGrown || runs.count > DiskThread.fewFiles
+                if isGrown || runs.count > DiskThread.batchedSyncThreshold
                     || runs.contains(where: { $0.end - $0.start > UInt64(DiskThread.bufferSize) })
                 {
                     try writeInPieces(runs)
@@ -103,7 +103,7 @@ extension DiskThread {
                 offset += UInt64(count)
                 first = last
             }
-            guard runs.count > DiskThread.fewFiles else { continue }
+            guard runs.count > DiskThread.batchedSyncThreshold else { continue }
             try file.file.file.startWriteback()
         }
         var synced: Set<JournalID> = []
@@ -142,12 +142,13 @@ extension DiskThread {
         for index in step.indices {
             guard case .request(.write(let journal, let offset, let bytes, _)) = step[index] else { continue }
             let end = offset + UInt64(bytes.count)
-            let last = lastRuns[journal] ?? runs.prefix(DiskThread.fewFiles).lastIndex { $0.journal == journal }
+            let last =
+                lastRuns[journal] ?? runs.prefix(DiskThread.batchedSyncThreshold).lastIndex { $0.journal == journal }
             if let run = last, runs[run].end == offset {
                 runs[run].end = end
                 runs[run].jobs.append(index)
             } else {
-                if runs.count >= DiskThread.fewFiles { lastRuns[journal] = runs.count }
+                if runs.count >= DiskThread.batchedSyncThreshold { lastRuns[journal] = runs.count }
                 runs.append(Run(journal: journal, start: offset, end: end, jobs: [index]))
             }
         }
@@ -165,7 +166,7 @@ extension DiskThread {
 
     /// Creates the file of each journal that gets its first write, from the spare file if there is one.
     private func createFiles() throws(FileError) {
-        var new = made
+        var new = createdJournals
         var compacted: Set<JournalID>?
         for job in step {
             guard case .request(.write(let journal, 0, _, _)) = job, open[journal] == nil, !blocked.contains(journal)
@@ -181,10 +182,10 @@ extension DiskThread {
                 blocked.insert(journal)
             }
         }
-        if new != made {
+        if new != createdJournals {
             try synchronizeDirectory(directory.journalsPath)
             try withReserve { () throws(FileError) in try directory.store(made: new) }
-            made = new
+            createdJournals = new
             reportIfSlow()
         }
         if !blocked.isEmpty { postponeBlockedJobs() }

@@ -13,23 +13,24 @@ struct JournalRecovery {
     /// Logs a warning for the operator.
     let warn: (String) -> Void
 
-    struct Found {
+    struct RecoveredState {
         var ledger: Ledger
         /// Journals whose files were created here and not deleted since.
-        var made: Set<JournalID> = []
-        var acquainted: [Acquaintance] = []
+        var createdJournals: Set<JournalID> = []
+        var knownPeers: [Acquaintance] = []
         var journals: [(journal: JournalID, file: OpenJournal, length: UInt64)] = []
     }
 
-    func run(into node: inout Node) throws -> Found {
-        var found = Found(ledger: try directory.loadLedger(), made: try directory.loadMade())
+    func run(into node: inout Node) throws -> RecoveredState {
+        var found = RecoveredState(
+            ledger: try directory.loadLedger(), createdJournals: try directory.loadCreatedJournals())
         try recoverRecords(into: &node)
-        if let acquainted = try directory.loadAcquainted() {
-            found.acquainted = acquainted
+        if let acquainted = try directory.loadKnownPeers() {
+            found.knownPeers = acquainted
         } else {
-            warn("the file \(DataDirectory.acquaintedName) is damaged; this node will rediscover its peers")
+            warn("the file \(DataDirectory.knownPeersName) is damaged; this node will rediscover its peers")
         }
-        node.recover(acquainted: found.acquainted.map(\.replica))
+        node.recover(acquainted: found.knownPeers.map(\.replica))
         for (journal, disks) in found.ledger.tombstones {
             node.recover(tombstone: Tombstone(journal: journal, disks: disks, me: directory.replica))
         }
@@ -65,12 +66,14 @@ struct JournalRecovery {
         }
     }
 
-    private func recover(_ journal: JournalID, hasFile: Bool, _ found: inout Found, into node: inout Node) throws {
+    private func recover(_ journal: JournalID, hasFile: Bool, _ found: inout RecoveredState, into node: inout Node)
+        throws
+    {
         node.recover(
             journal: journal, promise: found.ledger.promises[journal],
             isMarkedDamaged: found.ledger.damaged.contains(journal), at: Clock.now())
         guard hasFile else {
-            if found.made.contains(journal), found.ledger.promises[journal] != nil {
+            if found.createdJournals.contains(journal), found.ledger.promises[journal] != nil {
                 try missing(journal, &found, into: &node)
             }
             let nothing = try scanJournal(
@@ -112,7 +115,7 @@ struct JournalRecovery {
     }
 
     /// Marks a journal whose file has disappeared as damaged, because this node may have acknowledged frames in it.
-    private func missing(_ journal: JournalID, _ found: inout Found, into node: inout Node) throws {
+    private func missing(_ journal: JournalID, _ found: inout RecoveredState, into node: inout Node) throws {
         warn(
             "\(directory.journalPath(journal)) is missing: the journal counts as "
                 + "damaged until it is copied from another node")

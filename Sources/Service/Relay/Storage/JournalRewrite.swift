@@ -7,7 +7,7 @@ internal import Primitives
 struct JournalRewrite: Sendable {
     /// The suffix of the temporary file. Leftover files with this suffix are deleted at start-up.
     static let suffix = ".new"
-    private static let piece: UInt64 = 1 << 20
+    private static let chunkSize: UInt64 = 1 << 20
 
     let source: OpenJournal
     private let target: OpenJournal
@@ -43,8 +43,8 @@ struct JournalRewrite: Sendable {
     }
 
     private func copy(_ range: Range<UInt64>, to position: UInt64) throws(FileError) {
-        for offset in stride(from: range.lowerBound, to: range.upperBound, by: Int(JournalRewrite.piece)) {
-            let count = Int(min(JournalRewrite.piece, range.upperBound - offset))
+        for offset in stride(from: range.lowerBound, to: range.upperBound, by: Int(JournalRewrite.chunkSize)) {
+            let count = Int(min(JournalRewrite.chunkSize, range.upperBound - offset))
             let bytes = try source.read(at: offset, count: count)
             guard bytes.count == count else { throw FileError("read all of", source.path, code: ENODATA) }
             try target.file.write(bytes[...], at: position + (offset - range.lowerBound))

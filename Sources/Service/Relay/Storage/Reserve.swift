@@ -7,24 +7,24 @@ internal import Primitives
 /// written (architecture.md, 'Storage rules').
 struct Reserve {
     static let size: UInt64 = 256 << 20
-    static let piece: UInt64 = 1 << 20
+    static let chunkSize: UInt64 = 1 << 20
 
     private let path: String
-    private let wanted: UInt64
+    private let targetSize: UInt64
     private(set) var held: UInt64 = 0
 
     /// The reserve takes at most a sixteenth of the disk's `total` bytes.
     init(path: String, total: UInt64) {
         self.path = path
-        wanted = min(Reserve.size, total / 16 / Reserve.piece * Reserve.piece)
+        targetSize = min(Reserve.size, total / 16 / Reserve.chunkSize * Reserve.chunkSize)
         held = (try? OpenFile(path, .read).size) ?? 0
     }
 
     /// Grows the reserve towards its full size, but only if the space that stays free exceeds the amount added.
     mutating func refill(free: UInt64, limit: UInt64 = .max) {
-        guard held < wanted else { return }
-        let more = min(wanted - held, limit)
-        guard free > 2 * more + Reserve.piece, let file = try? OpenFile(path, .create) else { return }
+        guard held < targetSize else { return }
+        let more = min(targetSize - held, limit)
+        guard free > 2 * more + Reserve.chunkSize, let file = try? OpenFile(path, .create) else { return }
         if posix_fallocate(file.descriptor, off_t(held), off_t(more)) == 0 {
             held += more
             try? file.synchronize()
@@ -48,7 +48,7 @@ struct Reserve {
     /// Releases at least `bytes` in whole pieces, or all that is left. Returns false if nothing was released.
     mutating func release(bytes: UInt64 = 0) -> Bool {
         guard held > 0, let file = try? OpenFile(path, .readWrite) else { return false }
-        let left = held - min(held, (bytes / Reserve.piece + 1) * Reserve.piece)
+        let left = held - min(held, (bytes / Reserve.chunkSize + 1) * Reserve.chunkSize)
         guard (try? file.truncate(to: left)) != nil else { return false }
         held = left
         return true

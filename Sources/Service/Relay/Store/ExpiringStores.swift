@@ -8,7 +8,7 @@ internal import Store
 final class ExpiringStores {
     private static let deletionInterval = Duration.seconds(10)
     /// The most entries that one transaction deletes.
-    private static let step = 1000
+    private static let deletionsPerTransaction = 1000
 
     private unowned let host: NodeHost
     private let audit: StoreLink
@@ -40,7 +40,10 @@ final class ExpiringStores {
         guard let now = Clock.agreedWall(grace: WallTime.gracePeriod) else { return false }
         let collections = Array(store.status.counts.keys)
         let result = await store.read { file throws(DatabaseError) in
-            for name in collections where try file.discard(in: name, expiringBefore: now, limit: step) == step {
+            for name in collections
+            where try file.discard(in: name, expiringBefore: now, limit: deletionsPerTransaction)
+                == deletionsPerTransaction
+            {
                 return true
             }
             return false

@@ -26,7 +26,7 @@ package struct OptOut: Hashable, Sendable {
     package init(_ origin: Origin, at: WallTime) { (self.origin, self.at) = (origin, at) }
 
     /// Chooses between this new opt-out and the stored one. The stored one wins unless the new one is harder to undo.
-    package func following(_ stored: OptOut?) -> OptOut {
+    package func merged(_ stored: OptOut?) -> OptOut {
         guard let stored, stored.origin.rank >= origin.rank else { return self }
         return stored
     }

@@ -4,7 +4,7 @@ internal import Store
 /// Looks up suppressions and unsubscribes on other nodes, for a node whose store is behind (`store.md`). Confined to the loop.
 final class PeerLookups {
     /// The first byte of a lookup request and of its response. Admin API requests are JSON and begin with a brace.
-    private static let mark: UInt8 = 2
+    private static let typeByte: UInt8 = 2
     /// The number of maximum-length keys that fit into one request.
     private static let keysPerRequest = 400
     private static let longestKey = StoreEntry.maximumKey + 32
@@ -35,14 +35,14 @@ final class PeerLookups {
     /// Asks one peer after another until one is up to date. Nil if none responded.
     private func ask(_ keys: [String]) async -> [StoreEntry]? {
         var request = ByteWriter()
-        request.write(PeerLookups.mark)
+        request.write(PeerLookups.typeByte)
         for key in keys { request.writeString(key) }
         var found: [StoreEntry]?
         let live = host.livePeers
         for peer in live.filter({ $0 == preferred }) + live.filter({ $0 != preferred }) {
             // Older releases respond with an error.
-            guard let response = await host.questions.ask(peer, request.bytes, timeout: PeerLookups.timeout),
-                response.first == PeerLookups.mark, response.count >= 2,
+            guard let response = await host.peerRequests.ask(peer, request.bytes, timeout: PeerLookups.timeout),
+                response.first == PeerLookups.typeByte, response.count >= 2,
                 let entries = try? StoreExport.decode(Array(response.dropFirst(2)))
             else { continue }
             found = (found ?? []) + entries
@@ -54,9 +54,9 @@ final class PeerLookups {
         return found
     }
 
-    /// Responds to a lookup with `mark`, an up-to-date flag and the matching entries. Returns nil for any other request.
+    /// Responds to a lookup with `typeByte`, an up-to-date flag and the matching entries. Returns nil for any other request.
     static func answer(_ request: [UInt8], from store: SuppressionStore?) async -> [UInt8]? {
-        guard request.first == mark else { return nil }
+        guard request.first == typeByte else { return nil }
         var (reader, keys) = (ByteReader(request, in: 1..<request.count), [String]())
         while !reader.isAtEnd {
             guard let key = try? reader.readText() else { return nil }
@@ -64,6 +64,6 @@ final class PeerLookups {
         }
         let isCurrent = store?.isBehind == false
         let entries = await store?.localEntries(keys)
-        return [mark, isCurrent && entries != nil ? 1 : 0] + StoreExport.encode(entries ?? [])
+        return [typeByte, isCurrent && entries != nil ? 1 : 0] + StoreExport.encode(entries ?? [])
     }
 }

@@ -38,7 +38,7 @@ extension NodeHost {
         for report in reports {
             guard let origin = report.optOut else { continue }
             let subject = Unsubscription(user: report.user, list: MailingList.all, address: report.subject.address)
-            subjects[subject] = OptOut(origin, at: Clock.wall()).following(subjects[subject])
+            subjects[subject] = OptOut(origin, at: Clock.wall()).merged(subjects[subject])
         }
         guard !subjects.isEmpty else { return nil }
         guard let unsubscriptions = await loop.perform({ self.unsubscriptions }) else {
@@ -47,7 +47,7 @@ extension NodeHost {
         }
         do throws(DatabaseError) {
             let known = try await unsubscriptions.find(Array(subjects.keys))
-            let outcome = try await unsubscriptions.change(adding: subjects.map { ($0, $1.following(known[$0])) })
+            let outcome = try await unsubscriptions.change(adding: subjects.map { ($0, $1.merged(known[$0])) })
             return outcome == .done ? nil : "too few nodes responded"
         } catch {
             return error.description

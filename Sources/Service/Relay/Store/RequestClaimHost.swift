@@ -55,11 +55,11 @@ final class RequestClaimHost: PeerLiveness {
             switch action {
             case .requestVote(let message, let voter):
                 host.loop.spawnLocal {
-                    let response = await host.questions.ask(voter, message.encoded, timeout: timeout)
+                    let response = await host.peerRequests.ask(voter, message.encoded, timeout: timeout)
                     self.perform(self.requestClaims.count(response.map(RequestClaimVote.init), on: message))
                 }
             case .sendRelease(let message, let voter):
-                host.loop.spawnLocal { _ = await host.questions.ask(voter, message.encoded, timeout: timeout) }
+                host.loop.spawnLocal { _ = await host.peerRequests.ask(voter, message.encoded, timeout: timeout) }
             case .retry(let request, let delay):
                 host.loop.spawnLocal {
                     guard await host.pause(delay) else { return self.perform([.finish(request, nil)]) }

@@ -118,7 +118,7 @@ extension NodeHost {
     }
 
     var peerNames: Set<String> {
-        Set(acquainted.map(\.replica.node)).subtracting([withNode { $0.replica.node }])
+        Set(knownPeers.map(\.replica.node)).subtracting([withNode { $0.replica.node }])
     }
 
     var livePeers: [ReplicaID] {

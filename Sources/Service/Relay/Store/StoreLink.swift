@@ -79,7 +79,7 @@ extension Problem {
 
 extension NodeHost {
     fileprivate func send(_ bytes: [UInt8], on channel: StoreChannel, to name: String) {
-        guard let peer = acquainted.last(where: { $0.replica.node == name }) else { return }
+        guard let peer = knownPeers.last(where: { $0.replica.node == name }) else { return }
         peers?.send(.store([channel.rawValue] + bytes), to: peer.replica)
     }
 

@@ -7,7 +7,7 @@ internal import Primitives
 /// Replicates `audit.db` before cluster version 3: a node sends each new entry to its peers, and fetches those that it missed.
 extension AdminAPI {
     /// The most entries in one response of another node.
-    private static let page = 5000
+    private static let auditEntriesPerPage = 5000
 
     /// Stores entries that another node sends.
     func storeAudit(_ entries: [AuditEntry], _ lists: [AuditedMessages]) async throws(ServiceError) -> DoneAnswer {
@@ -23,7 +23,7 @@ extension AdminAPI {
         // Go back an extra day, because a missed entry may be older than this node's newest entry.
         let since = newest.first.flatMap { WallTime(rfc3339: $0.time) }.map { $0 + .days(-1) }
         let peers = await services.gather(
-            Endpoints.audit.query(.limit, "\(AdminAPI.page)").local.query(.since, since?.rfc3339),
+            Endpoints.audit.query(.limit, "\(AdminAPI.auditEntriesPerPage)").local.query(.since, since?.rfc3339),
             timeout: PeerTimeout.listing)
         let entries = peers.responses.flatMap(\.answer.entries).compactMap(\.validated)
         if !entries.isEmpty { await services.audit.add(entries) }

@@ -10,7 +10,7 @@ internal import Synchronization
 /// `POST /feedback/UPSTREAM`: receives upstreams' delivery events. Unauthenticated clients learn nothing about mail.
 package final class FeedbackAPI: HTTPService {
     /// The secret or key that authenticates an upstream's requests.
-    struct Proof: Sendable {
+    struct SenderCredential: Sendable {
         var form: UpstreamFeedback.Form
         var secret: [UInt8] = []
         var key: PublicKey?
@@ -25,10 +25,10 @@ package final class FeedbackAPI: HTTPService {
     private let log: LogWriter
     private let fetch: WebFetch
     private let certificates: CertificateCache
-    private let proofs: Mutex<[String: Proof]>
+    private let proofs: Mutex<[String: SenderCredential]>
     private let refusals = Mutex(RefusedClients())
 
-    init(_ recorder: FeedbackRecorder, log: LogWriter, proofs: [String: Proof], fetch: WebFetch) {
+    init(_ recorder: FeedbackRecorder, log: LogWriter, proofs: [String: SenderCredential], fetch: WebFetch) {
         self.recorder = recorder
         self.log = log
         self.fetch = fetch
@@ -36,7 +36,7 @@ package final class FeedbackAPI: HTTPService {
         self.proofs = Mutex(proofs)
     }
 
-    func replace(_ new: [String: Proof]) { proofs.withLock { $0 = new } }
+    func replace(_ new: [String: SenderCredential]) { proofs.withLock { $0 = new } }
 
     package func refusal(of head: HTTPRequest) -> HTTPResponse? {
         guard let upstream = FeedbackAPI.upstream(of: head) else { return .text("", status: 404) }
@@ -105,7 +105,7 @@ package final class FeedbackAPI: HTTPService {
             return .error(429, "too many rejected requests from \(request.client); wait a minute")
         }
         if status != 404 {
-            recorder.proofs.recordRejectedRequest(request.body, for: upstream, reason: why, at: Clock.instant())
+            recorder.monitor.recordRejectedRequest(request.body, for: upstream, reason: why, at: Clock.instant())
         }
         recorder.count(status == 403 ? "forged" : "malformed", at: status == 404 ? "" : upstream)
         if refusals.withLock({ $0.recordRefusal(request.client, at: Clock.instant()) }) {
@@ -121,7 +121,8 @@ package final class FeedbackAPI: HTTPService {
 
     // MARK: SNS
 
-    private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: Proof) async -> HTTPResponse {
+    private func answerSNS(_ request: HTTPRequest, _ upstream: String, _ proof: SenderCredential) async -> HTTPResponse
+    {
         guard let message = SNSMessage(request.body) else {
             return refuse(request, upstream, 403, "not a signed SNS message")
         }

@@ -25,7 +25,7 @@ package final class FeedbackServer: Sendable {
     ) throws(HTTPServerError) {
         let process = services.process
         process.feedback.connect(
-            to: FeedbackRecorder.PeerLine(
+            to: FeedbackRecorder.PeerCallbacks(
                 askAll: { await services.sendFeedbackToAll($0) }, ask: { await services.sendFeedback($0, $1) }))
         api = FeedbackAPI(
             process.feedback, log: process.log, proofs: try FeedbackServer.proofs(configuration),
@@ -68,12 +68,14 @@ package final class FeedbackServer: Sendable {
     /// Throws if an upstream's key would keep the listener from starting.
     package static func checkKeys(_ configuration: Configuration) throws { _ = try proofs(configuration) }
 
-    private static func proofs(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI.Proof] {
-        var proofs: [String: FeedbackAPI.Proof] = [:]
+    private static func proofs(_ configuration: Configuration) throws(HTTPServerError) -> [String: FeedbackAPI
+        .SenderCredential]
+    {
+        var proofs: [String: FeedbackAPI.SenderCredential] = [:]
         guard configuration.feedback.listen != nil else { return proofs }
         for upstream in configuration.upstreams {
             guard let feedback = upstream.feedback else { continue }
-            var proof = FeedbackAPI.Proof(form: feedback.form, topics: Set(feedback.topics))
+            var proof = FeedbackAPI.SenderCredential(form: feedback.form, topics: Set(feedback.topics))
             let name = "upstream \(upstream.name): feedback"
             if let file = feedback.secretFile {
                 do throws(SecretFile.Refusal) {
@@ -123,7 +125,7 @@ extension NodeServices {
         // and repeats a report that one of them could match.
         let (membership, isStarting) = (await state.membership(), process.keys.isCatchingUp)
         let known = 1 + membership.others.count + membership.forgotten.count
-        let unmet = isStarting || known < process.presentConfiguration.cluster.replicas ? ["unknown nodes"] : []
+        let unmet = isStarting || known < process.currentConfiguration.cluster.replicas ? ["unknown nodes"] : []
         let all = await askPeers(Endpoints.feedback.request(bytes: body), membership.others, PeerTimeout.listing)
         let good = all.answers.filter { $0.response.status == 200 }
         let bad = all.answers.filter { $0.response.status != 200 }.map(\.node)

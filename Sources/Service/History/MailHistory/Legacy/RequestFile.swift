@@ -5,8 +5,8 @@ package import Store
 // Sendable: the owner ensures that only one thread uses it at a time.
 package final class RequestFile: LegacyDatabase, @unchecked Sendable {
     /// Expired entries are deleted once per this many insertions.
-    private static let sweep = 1000
-    private static let page = 1000
+    private static let insertionsPerSweep = 1000
+    private static let pageSize = 1000
 
     package let path: String
     private var database: Database?
@@ -60,7 +60,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
         containing text: String, after name: String, _ change: (StoredResponse) -> String?
     ) throws(DatabaseError) -> (changed: Int, next: String?) {
         let page = try entries(
-            "name > ? AND answer GLOB ? ORDER BY name", [.text(name), .containing(text)], limit: RequestFile.page)
+            "name > ? AND answer GLOB ? ORDER BY name", [.text(name), .containing(text)], limit: RequestFile.pageSize)
         let changed = page.compactMap { entry in change(entry).map { (name: entry.name, answer: $0) } }
         let database = try open()
         try database.transaction { () throws(DatabaseError) in
@@ -68,7 +68,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
                 try database.run("UPDATE requests SET answer = ? WHERE name = ?", [.text(answer), .text(name)])
             }
         }
-        return (changed.count, page.count == RequestFile.page ? page.last?.name : nil)
+        return (changed.count, page.count == RequestFile.pageSize ? page.last?.name : nil)
     }
 
     /// Removes all traces of replaced or expired responses from the files.
@@ -91,7 +91,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
                     [.text(entry.name), .text(entry.digest), .text(entry.answer), .integer(entry.at)])
             }
             added += entries.count
-            guard added >= RequestFile.sweep else { return }
+            guard added >= RequestFile.insertionsPerSweep else { return }
             added = 0
             let oldest = now + (Duration.zero - StoredResponse.lifetime)
             try database.run("DELETE FROM requests WHERE at < ?", [.integer(oldest.milliseconds)])
@@ -99,7 +99,7 @@ package final class RequestFile: LegacyDatabase, @unchecked Sendable {
     }
 
     package func storeEntries(after name: String) throws(DatabaseError) -> (entries: [StoreEntry], next: String?) {
-        let page = try entries("name > ? ORDER BY name", [.text(name)], limit: RequestFile.page)
+        let page = try entries("name > ? ORDER BY name", [.text(name)], limit: RequestFile.pageSize)
         return (page.compactMap(\.stored), page.last?.name)
     }
 

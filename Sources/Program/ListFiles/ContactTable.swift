@@ -65,8 +65,8 @@ package struct ContactTable: Sendable {
         // Check the size before sending, because one oversized row would make the node reject its whole request.
         guard contact.attributes.reduce(row.address.utf8.count, { $0 + $1.value.utf8.count }) <= Contact.maximumSize
         else {
-            let note = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOut : ""
-            return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + note))
+            let remark = contact.consent >= .neverSubscribed ? ImportFile.skippedOptOut : ""
+            return refused.append((row.line, "the row has more than \(Contact.maximumSize) bytes" + remark))
         }
         let start = json.count
         json += contact.json.bytes

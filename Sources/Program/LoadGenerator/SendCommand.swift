@@ -17,15 +17,15 @@ package enum SendCommand {
             printLine("baton send: \(problem) (see baton send --help)", to: 2)
             return 2
         }
-        var book: MessageLog?
+        var messageLog: MessageLog?
         if let path = given.text("book") {
-            book = MessageLog(path: path, header: SendRun.header)
-            guard book != nil else {
+            messageLog = MessageLog(path: path, header: SendRun.header)
+            guard messageLog != nil else {
                 printLine("baton send: cannot write \(path): \(BufferedSocket.text(of: errno))", to: 2)
                 return 2
             }
         }
-        let run = SendRun(options, book: book)
+        let run = SendRun(options, messageLog: messageLog)
         run.run()
         let seconds = run.elapsed
         printLine(

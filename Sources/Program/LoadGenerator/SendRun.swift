@@ -35,9 +35,9 @@ final class SendRun {
     /// The delay before a retry or reconnect. It is short compared with the failover times that a run measures.
     private static let retryDelay = Duration.milliseconds(50)
 
-    init(_ options: SendOptions, book: MessageLog?) {
+    init(_ options: SendOptions, messageLog: MessageLog?) {
         self.options = options
-        self.messageLog = book
+        self.messageLog = messageLog
         mail = TestMail(
             seed: options.seed, from: options.from, to: options.to, size: options.size, run: options.run)
         nextNumber = options.first
@@ -127,7 +127,7 @@ final class SendRun {
         statistics.accepted += 1
         statistics.acceptedBytes += transaction.size
         statistics.latencies.add(nanoseconds: latency)
-        if let book = messageLog {
+        if let messageLog {
             let words = reply.split(separator: " ")
             let id = words.lastIndex { $0 == "as" }.flatMap { words.dropFirst($0 + 1).first } ?? ""
             messageLog.add(
@@ -167,7 +167,7 @@ final class SendRun {
             scheduleRetry(transaction.message)
         } else {
             pending -= 1
-            if let book = messageLog {
+            if let messageLog {
                 messageLog.add(
                     line(
                         transaction.message, "unanswered", id: "", digest: transaction.digest, size: transaction.size,

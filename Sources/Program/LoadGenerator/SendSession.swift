@@ -22,7 +22,7 @@ final class SendSession: BufferedSocket {
 
     private unowned let run: SendRun
     private var awaitedReplies: [Awaited] = []
-    /// `envelopeTransaction` is the transaction that is sending its envelope; `finishingTransaction` awaits the reply to its final dot.
+    /// `envelopeTransaction` is sending its envelope; `finishingTransaction` awaits the reply to its final dot.
     private var envelopeTransaction: Transaction?
     private var finishingTransaction: Transaction?
     /// The commands that must wait for the reply to the previous command; used only without pipelining.

@@ -24,10 +24,10 @@ package enum SinkCommand {
             printLine("baton sink: \(given.problem ?? "") (see baton sink --help)", to: 2)
             return 2
         }
-        var book: MessageLog?
+        var messageLog: MessageLog?
         if let path = given.text("book") {
-            book = MessageLog(path: path, header: SinkRun.header)
-            guard book != nil else {
+            messageLog = MessageLog(path: path, header: SinkRun.header)
+            guard messageLog != nil else {
                 printLine("baton sink: cannot write \(path): \(BufferedSocket.text(of: errno))", to: 2)
                 return 2
             }
@@ -38,7 +38,8 @@ package enum SinkCommand {
             return 2
         }
         let run = SinkRun(
-            replies: replies, delay: delay, extensions: extensions.filter { !without.contains($0) }, book: book,
+            replies: replies, delay: delay, extensions: extensions.filter { !without.contains($0) },
+            messageLog: messageLog,
             keepDirectory: given.text("keep"), limit: limit)
         if !given.has("json") {
             printLine("baton sink: listening on \(text.split(atLast: ":")?.before ?? text):\(port)")

@@ -18,12 +18,12 @@ final class SinkRun {
     private var connections = 0
 
     init(
-        replies: SinkReplies, delay: Duration, extensions: [String], book: MessageLog?, keepDirectory: String?,
+        replies: SinkReplies, delay: Duration, extensions: [String], messageLog: MessageLog?, keepDirectory: String?,
         limit: Int?
     ) {
         self.replies = replies
         self.delay = delay
-        self.messageLog = book
+        self.messageLog = messageLog
         self.keepDirectory = keepDirectory
         self.limit = limit
         let lines = ["sink.invalid"] + extensions
@@ -50,7 +50,7 @@ final class SinkRun {
         statistics.record(content, recipients: count, at: wall)
         // First, so that every row of the book has its file.
         if let keepDirectory { save(content, in: keepDirectory) }
-        if let book = messageLog {
+        if let messageLog {
             let number = String(decoding: content.number, as: UTF8.self)
             let addresses = singleLineField(String(decoding: recipients, as: UTF8.self))
             messageLog.add(

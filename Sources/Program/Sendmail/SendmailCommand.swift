@@ -82,14 +82,14 @@ package enum SendmailCommand {
             throw UsageError("no recipients: give them as arguments, or use -t with a To header in the message")
         }
         let outcome = try mailer.submit(letter)
-        for note in outcome.diagnostics { warn(note) }
+        for line in outcome.diagnostics { warn(line) }
         return outcome.exitStatus
     }
 
     private static func verify(_ recipients: [String], _ mailer: SendmailMailer) -> SendmailOutcome {
         var outcome = mailer.expand(recipients)
         outcome.validate(sender: "")
-        for note in outcome.diagnostics { warn(note) }
+        for line in outcome.diagnostics { warn(line) }
         return outcome
     }
 }

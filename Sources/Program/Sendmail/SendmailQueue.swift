@@ -75,7 +75,7 @@ extension SendmailMailer {
     private func finish(
         _ entry: SendmailSpool.Entry, _ letter: SendmailLetter, _ outcome: inout SendmailOutcome
     ) throws(CommandFailure) {
-        defer { for note in outcome.diagnostics { SendmailCommand.warn("\(entry.name): \(note)") } }
+        defer { for line in outcome.diagnostics { SendmailCommand.warn("\(entry.name): \(line)") } }
         do {
             try handleUnaccepted(letter, &outcome, arrival: entry.arrival)
         } catch {

@@ -32,7 +32,7 @@ package struct RuleRequest: Codable, Hashable, Sendable {
 
 /// `GET /api/v1/bans`: addresses from which logins are refused for a while. The keys are stable.
 package struct BansAnswer: Codable, Hashable, Sendable {
-    package struct Ban: Codable, Hashable, Sendable {
+    package struct Entry: Codable, Hashable, Sendable {
         /// `192.0.2.1`, or an IPv6 network.
         package var address: String
         package var reason: String
@@ -47,9 +47,9 @@ package struct BansAnswer: Codable, Hashable, Sendable {
         }
     }
 
-    package var bans: [Ban]
+    package var bans: [Entry]
 
-    package init(bans: [Ban]) { self.bans = bans }
+    package init(bans: [Entry]) { self.bans = bans }
 }
 
 package struct BansRequest: Codable, Hashable, Sendable {

@@ -37,13 +37,13 @@ struct MessageRestore: Sendable {
                 return false
             }
         }
-        let notes = try await store.progress(messages.map(\.progressKey)).fromStore()
-        let open = messages.filter { notes[$0.progressKey] != MessageRestore.done }
-        let queued = try await queued(among: open.map(\.id) + open.compactMap { notes[$0.progressKey] })
+        let progress = try await store.progress(messages.map(\.progressKey)).fromStore()
+        let open = messages.filter { progress[$0.progressKey] != MessageRestore.done }
+        let queued = try await queued(among: open.map(\.id) + open.compactMap { progress[$0.progressKey] })
         var finished: [String: String] = [:]
         var missing: [BackupMessage] = []
         for message in open {
-            if notes[message.progressKey].map(queued.contains) == true {
+            if progress[message.progressKey].map(queued.contains) == true {
                 finished[message.progressKey] = MessageRestore.done
             } else if !queued.contains(message.id) {
                 missing.append(message)

@@ -121,9 +121,9 @@ extension BackupService {
         let nobody = ReplicaID(node: "", disk: DiskID(.zero))
         let suppressions = records.filter(\.isSuppression).map { $0.record(writer: nobody) }
         try await store.merge(suppressions: suppressions).fromStore()
-        var present: [String: ClusterRecord] = [:]
+        var existing: [String: ClusterRecord] = [:]
         for kind in BackupRecord.kinds {
-            for record in await services.backup.records(ofKind: kind) { present[record.key] = record }
+            for record in await services.backup.records(ofKind: kind) { existing[record.key] = record }
         }
         let now = await services.state.time()
         var writes: [RecordWrite] = []
@@ -132,7 +132,7 @@ extension BackupService {
                 throw ServiceError("\(record.key) is not a record that can be restored")
             }
             // The later record wins, except that the backup's warm-up always replaces the one that a new cluster has just begun.
-            let wins = present[record.key].map { $0.version.wall < record.version.wall } ?? true
+            let wins = existing[record.key].map { $0.version.wall < record.version.wall } ?? true
             guard record.isVisible(at: now), wins || record.key.hasPrefix(bytes: "warmup/") else { continue }
             writes.append(RecordWrite(key: record.key, value: record.value, expiry: record.expiry))
         }
@@ -187,8 +187,8 @@ extension BackupStore {
         try await !progress([BackupStore.key(ofBackup: backup)]).fromStore().isEmpty
     }
 
-    func recordProgress(_ notes: [String: String]) async throws(ServiceError) {
-        guard try await write(notes: notes).fromStore() else { throw ServiceError.noMajority }
+    func recordProgress(_ markers: [String: String]) async throws(ServiceError) {
+        guard try await write(markers: markers).fromStore() else { throw ServiceError.noMajority }
     }
 }
 

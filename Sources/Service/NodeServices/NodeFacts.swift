@@ -54,10 +54,10 @@ extension NodeFacts {
         self.init(
             name: configuration.node.name, cluster: configuration.cluster.name,
             upFor: Clock.instant() - relay.startedAt.instant)
-        let present = relay.currentConfiguration
-        replicas = present.cluster.replicas
+        let reloaded = relay.currentConfiguration
+        replicas = reloaded.cluster.replicas
         disk = relay.directory.replica.disk
-        zone = present.node.zone ?? ""
+        zone = reloaded.node.zone ?? ""
         address = await relay.advertised() ?? ""
         let peers = await relay.peers()
         refusedPeers = RefusedPeer.current(peers.refusals)

@@ -80,12 +80,12 @@ package struct SuppressionService: Service {
         }
         let isCurrent = await services.catchUp()
         let source = await SuppressionSource(services)
-        let present = try await source.find(Set(entries.values.flatMap { Suppression.keys($0.address) }), at: now)
+        let existing = try await source.find(Set(entries.values.flatMap { Suppression.keys($0.address) }), at: now)
         // Entries under another spelling are replaced.
-        let replaced = present.filter { entries[$0.key] == nil }.map { RecordWrite(key: $0.key, value: nil) }
+        let replaced = existing.filter { entries[$0.key] == nil }.map { RecordWrite(key: $0.key, value: nil) }
         change.added =
-            entries.count - Set(present.compactMap { Suppression($0) }.map { Suppression.key($0.address) }).count
-        for record in Ensure.isRequested && isCurrent ? present : [] {
+            entries.count - Set(existing.compactMap { Suppression($0) }.map { Suppression.key($0.address) }).count
+        for record in Ensure.isRequested && isCurrent ? existing : [] {
             guard let old = Suppression(record), var new = entries[record.key] else { continue }
             (new.address, new.by, new.at, new.user) = (old.address, old.by, old.at, old.user)
             if new.write == old.write { entries[record.key] = nil }

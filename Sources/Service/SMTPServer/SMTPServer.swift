@@ -250,7 +250,7 @@ package final class SMTPServer: @unchecked Sendable {
     /// Records a client that relays without a login. Repeats within a minute are skipped, as many clients connect per message.
     func recordRelayClient(_ client: SocketAddress) {
         guard let address = client.address, let now = lastMessage else { return }
-        if let notedClient = lastRelayClient, lastRelayClient.address == address, now < lastRelayClient.until { return }
+        if let lastRelayClient, lastRelayClient.address == address, now < lastRelayClient.until { return }
         lastRelayClient = (address, now + .minutes(1))
         pipeline.activity.recordClient(client.host, user: "")
     }

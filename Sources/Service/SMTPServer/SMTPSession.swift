@@ -248,7 +248,7 @@ final class SMTPSession {
             keysToLookUp = []
             return
         }
-        if session.isIdle, let ending = closingReply { try close(closingReply) }
+        if session.isIdle, let closingReply { try close(closingReply) }
         isWaitingForCommand = true
         defer { isWaitingForCommand = false }
         do throws(ConnectionError) {

@@ -24,11 +24,11 @@ final class InFlightIdempotencyKeys: Sendable {
     func begin(_ key: String, _ digest: String) async -> Status {
         await withCheckedContinuation { continuation in
             let known: Status? = keys.withLock { keys in
-                guard let present = keys[key] else {
+                guard let existing = keys[key] else {
                     keys[key] = Entry(digest: digest)
                     return .first
                 }
-                guard present.digest == digest else { return .conflict }
+                guard existing.digest == digest else { return .conflict }
                 keys[key]?.waiting.append(continuation)
                 return nil
             }

@@ -304,9 +304,9 @@ final class TestDisk: Sendable {
             directory: directory, ledger: ledger, files: JournalFiles(), chunk: 1 << 20,
             helpers: DiskThread.Helpers(
                 reader: WorkThread("reader"), background: WorkThread("background"),
-                keepHistory: { journal, _ in box.keep.withLock { $0 }?(journal) },
+                saveTraces: { journal, _ in box.keep.withLock { $0 }?(journal) },
                 report: { events in box.sink.withLock { $0 }?(events) },
-                broken: { error in Issue.record("the disk broke: \(error)") }))
+                onDiskFailure: { error in Issue.record("the disk broke: \(error)") }))
         box.sink.withLock { $0 = { [weak self] events in self?.reports.withLock { $0.append(events) } } }
         box.keep.withLock { $0 = { [weak self] journal in self?.kept.withLock { $0.append(journal) } } }
         thread.start()

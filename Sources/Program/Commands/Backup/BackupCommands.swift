@@ -113,7 +113,7 @@ private func print(_ result: RestoreResult) {
         "\(result.dryRun ? "would restore" : "restored") the backup of \(manifest.cluster) taken \(manifest.created)")
     printContents(of: manifest)
     guard !result.dryRun else { return Output.line("the file is intact; nothing was changed") }
-    let notes = [
+    let remarks = [
         (counts.held, "message", "queued and held"),
         (counts.heldBefore, "message", "held before the backup too, which release --uncertain leaves held"),
         (counts.repeated, "message", "skipped as already restored or still queued"),
@@ -121,7 +121,7 @@ private func print(_ result: RestoreResult) {
         (result.failed, "message", "rejected; correct the cause and run the command again"),
         (counts.skippedRows, "history row", "skipped as older than history.retention, or for lack of disk space"),
     ]
-    for (count, noun, text) in notes where count > 0 { Output.line("\(counted(count, noun)) \(text)") }
+    for (count, noun, text) in remarks where count > 0 { Output.line("\(counted(count, noun)) \(text)") }
     if counts.held + counts.repeated > 0 {
         Output.line("restored messages are held, because they may have been delivered since the backup")
         Output.line("  review them: baton queue list --state held")

@@ -88,15 +88,16 @@ private func printWebhooks(_ answer: WebhooksAnswer) {
         ("NAME", .left), ("FORMAT", .left), ("DELIVERED", .right), ("WAITING", .right), ("DROPPED", .right),
         ("URL", .left),
     ])
-    var notes: [String] = []
+    var remarks: [String] = []
     for webhook in answer.webhooks {
         let counts = [webhook.delivered, webhook.waiting, webhook.dropped].map { grouped($0) }
         table.add([webhook.name, webhook.format] + counts + [webhook.url])
         if let since = webhook.failingSince {
-            notes.append("\(webhook.name) is failing since \(since.prefix(19))Z: \(printable(webhook.lastError ?? ""))")
+            remarks.append(
+                "\(webhook.name) is failing since \(since.prefix(19))Z: \(printable(webhook.lastError ?? ""))")
         }
     }
-    Output.line((table.lines + notes).joined(separator: "\n"))
+    Output.line((table.lines + remarks).joined(separator: "\n"))
 }
 
 private func act(_ endpoint: Endpoint<WebhookAction, DoneAnswer>, _ arguments: Arguments) throws -> Int32 {

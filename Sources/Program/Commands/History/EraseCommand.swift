@@ -30,9 +30,9 @@ private func erase(_ arguments: Arguments) async throws -> Int32 {
         for place in answer.remains { Output.line("  still in  \(place)") }
     }
     guard arguments.has("wait") else {
-        let note =
+        let remark =
             answer.id == nil ? "" : "the nodes are now removing the address from their files; --wait follows this\n"
-        Output.write(isJSON ? bytes : Array((note + silentNodesLine(answer.silent)).utf8))
+        Output.write(isJSON ? bytes : Array((remark + silentNodesLine(answer.silent)).utf8))
         return answer.silent.isEmpty ? 0 : 1
     }
     guard let id = answer.id else {

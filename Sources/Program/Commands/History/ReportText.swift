@@ -86,13 +86,13 @@ enum ReportText {
 
     /// Why the report may be incomplete.
     static func warnings(_ answer: ReportAnswer) -> String {
-        var notes = ""
+        var warnings = ""
         if ReportQuery.Grouping(rawValue: answer.by)?.needsRows == true, let start = answer.remembered,
             answer.since < start
         {
-            notes = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
+            warnings = "reports by \(answer.by) go back only to \(start.prefix(10)), where the message history begins\n"
         }
-        return notes + FindText.damageWarning(answer.damaged) + silentNodesLine(answer.silent)
+        return warnings + FindText.damageWarning(answer.damaged) + silentNodesLine(answer.silent)
     }
 
     /// The previous period's count, and the change from it in percent. Counts failures if `isByCause`, and otherwise accepted mail.

@@ -91,7 +91,7 @@ private func suspend(_ arguments: Arguments) async throws -> Int32 {
     }
     rule.until = arguments.text("until")
     rule.reason = reason
-    return try set(rule, "suspend", client, arguments, note: "are not affected")
+    return try set(rule, "suspend", client, arguments, consequence: "are not affected")
 }
 
 private func resume(_ arguments: Arguments) async throws -> Int32 {
@@ -139,14 +139,16 @@ func actOnDestination(_ verb: String, _ arguments: Arguments) throws -> Int32? {
     rule.until = arguments.text("until")
     rule.reason = arguments.text("reason") ?? ""
     switch verb {
-    case "hold": return try set(rule, "hold", client, arguments, note: "will be held by their next delivery attempt")
+    case "hold":
+        return try set(rule, "hold", client, arguments, consequence: "will be held by their next delivery attempt")
     case "redirect":
         guard !arguments.has("off") else { return try remove(rule, client, arguments) }
         guard let upstream = arguments.text("upstream") else {
             throw UsageError("expected --upstream NAME, or --off to remove the redirect")
         }
         rule.upstream = upstream
-        return try set(rule, "redirect", client, arguments, note: "will be redirected from their next attempt on")
+        return try set(
+            rule, "redirect", client, arguments, consequence: "will be redirected from their next attempt on")
     case "release": return try release(rule, client, arguments)
     default: return nil
     }
@@ -159,7 +161,7 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
     action.filter?.state = "held"
     action.by = invoker
     action.reason = rule.reason
-    guard try confirmChange("release", action, client, arguments, note: "will be released") else {
+    guard try confirmChange("release", action, client, arguments, consequence: "will be released") else {
         return arguments.has("dry-run") ? 0 : 1
     }
     // Do a dry run first, so that a node that cannot release the mail fails before the rule is removed.
@@ -179,11 +181,11 @@ private func release(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Ar
 }
 
 private func set(
-    _ rule: RuleRequest, _ verb: String, _ client: AdminClient, _ arguments: Arguments, note: String
+    _ rule: RuleRequest, _ verb: String, _ client: AdminClient, _ arguments: Arguments, consequence: String
 ) throws -> Int32 {
     var queued = ActionRequest(verb: "retry")
     queued.filter = filter(rule)
-    guard try confirmChange(verb, queued, client, arguments, note: note) else {
+    guard try confirmChange(verb, queued, client, arguments, consequence: consequence) else {
         return arguments.has("dry-run") ? 0 : 1
     }
     var rule = rule
@@ -196,7 +198,7 @@ private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arg
     if arguments.has("dry-run") {
         var queued = ActionRequest(verb: "retry")
         queued.filter = filter(rule)
-        _ = try confirmChange("remove", queued, client, arguments, note: "would use their route again")
+        _ = try confirmChange("remove", queued, client, arguments, consequence: "would use their route again")
         return 0
     }
     var rule = rule
@@ -207,7 +209,7 @@ private func remove(_ rule: RuleRequest, _ client: AdminClient, _ arguments: Arg
 
 /// Prints the count and three samples of the affected messages, and asks for confirmation.
 private func confirmChange(
-    _ verb: String, _ queued: ActionRequest, _ client: AdminClient, _ arguments: Arguments, note: String
+    _ verb: String, _ queued: ActionRequest, _ client: AdminClient, _ arguments: Arguments, consequence: String
 ) throws -> Bool {
     if arguments.has("yes"), !arguments.has("dry-run") { return true }
     if !arguments.has("dry-run") { try requireTerminal() }
@@ -218,7 +220,7 @@ private func confirmChange(
         Output.write(try JSONText.bytes(answer))
         return false
     }
-    let text = RuleText.queued(answer, note)
+    let text = RuleText.queued(answer, consequence)
     if arguments.has("dry-run") {
         Output.write(text)
         return false
@@ -243,9 +245,9 @@ enum RuleText {
         return table.text
     }
 
-    static func queued(_ answer: ActionAnswer, _ note: String) -> String {
+    static func queued(_ answer: ActionAnswer, _ consequence: String) -> String {
         guard answer.matched > 0 else { return "queued now: no message\n" }
         let samples = QueueText.selection(answer).split(separator: "\n").dropFirst().map { "\($0)\n" }.joined()
-        return "queued now: \(counted(answer.matched, "message")), which \(note), such as\n" + samples
+        return "queued now: \(counted(answer.matched, "message")), which \(consequence), such as\n" + samples
     }
 }

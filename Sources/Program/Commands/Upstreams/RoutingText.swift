@@ -30,9 +30,10 @@ enum RoutingText {
                 "  \(limits.messages) messages per connection (\(limits.messagesFrom))",
             ]
         }
-        var notes = answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
-        if let rewrite = answer.rewrite { notes += folded("rewritten    \(printable(rewrite))", TextTable.width) }
-        return ([head] + notes + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
+        var remarks =
+            answer.opensAt.map { ["outside the route's delivery window: the message waits until \($0)"] } ?? []
+        if let rewrite = answer.rewrite { remarks += folded("rewritten    \(printable(rewrite))", TextTable.width) }
+        return ([head] + remarks + [""] + table.lines + hosts).joined(separator: "\n") + "\n"
     }
 
     /// The lines about reputation and limits in `upstreams show`.

@@ -100,7 +100,7 @@ package actor ConfigurationFiles {
         "another config apply ran at the same time; try again", .conflict)
 
     private func runSerially<Value: Sendable>(_ work: @escaping @Sendable () async -> Value) async -> Value {
-        let turn = Task { [lastTurn = lastTask] in
+        let turn = Task { [lastTask] in
             await lastTask?.value
             return await work()
         }
@@ -192,11 +192,12 @@ package actor ConfigurationFiles {
         var writes: [(path: String, content: Data)] = []
         for file in Set(merged.namedFiles).sorted(by: { $0.path < $1.path }) {
             guard let content = source.files[file.path], let target = file.location(beside: path) else { continue }
-            let present = ConfigurationText.content(of: target)
-            if file.isLocal, present != nil { continue }
-            if present != content { writes.append((target, content)) }
+            let existing = ConfigurationText.content(of: target)
+            if file.isLocal, existing != nil { continue }
+            if existing != content { writes.append((target, content)) }
             let old =
-                present == content && new != nil && step.origin == node ? running.files[file.path] ?? present : present
+                existing == content && new != nil && step.origin == node
+                ? running.files[file.path] ?? existing : existing
             guard old != content else { continue }
             former.files[file.path] = old
             answer.difference.append(old == nil ? "+ file \(file.path)" : "~ file \(file.path)")

@@ -94,13 +94,13 @@ struct MachineExamination: Sendable {
 
     /// Describes the certificate in use, and whether its file has been renewed since.
     private func line(_ shown: PresentedCertificate) -> ExaminationAnswer.Line {
-        guard let present = TLSCertificate(file: shown.file) else {
+        guard let onDisk = TLSCertificate(file: shown.file) else {
             return line(.fail, "certificate", "\(shown.file) is no longer readable: the next start would fail")
         }
         let left = (shown.certificate.expiry ?? status.time) - status.time
         let names = shown.certificate.names.prefix(3).joined(separator: ", ")
         let text = "\(shown.file) (\(names)) " + (left > .zero ? "expires in \(left.short)" : "has expired")
-        if present.fingerprint != shown.certificate.fingerprint {
+        if onDisk.fingerprint != shown.certificate.fingerprint {
             return line(.warn, "certificate", "\(text); the file holds another that is not loaded: see baton status")
         }
         let urgency = shown.certificate.urgency(at: status.time)

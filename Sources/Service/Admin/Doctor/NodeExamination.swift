@@ -78,7 +78,7 @@ extension RelayHandle {
 
     private func sessionLines(of upstream: Upstream) async -> [Line] {
         let (name, title) = (upstream.name, upstream.login == nil ? "session" : "login")
-        let (result, senders) = await check(upstream, patience: Self.upstreamCheckTimeout)
+        let (result, senders) = await check(upstream, timeLimit: Self.upstreamCheckTimeout)
         switch result {
         case .failure(let failure):
             let advice = upstream.likelyMistake(behind: failure).map { "; \($0)" } ?? ""

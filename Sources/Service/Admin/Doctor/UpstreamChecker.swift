@@ -42,7 +42,7 @@ final class UpstreamChecker: Sendable {
             where !busy.contains(upstream.name) {
                 running.withLock { _ = $0.insert(upstream.name) }
                 Task(executorPreference: TaskPool.shared) {
-                    _ = await self.relay.check(upstream, patience: Self.checkTimeout)
+                    _ = await self.relay.check(upstream, timeLimit: Self.checkTimeout)
                     self.running.withLock { _ = $0.remove(upstream.name) }
                 }
             }

@@ -33,7 +33,7 @@ extension AdminAPI {
                 return true
             }
         } catch {
-            return WithRefusals(answer, RefusalAnswer([], notes: ["refused mail is missing: \(error)"]))
+            return WithRefusals(answer, RefusalAnswer([], warnings: ["refused mail is missing: \(error)"]))
         }
         return WithRefusals(answer, RefusalAnswer(totals.values.sorted { ($1.count, $0.name) < ($0.count, $1.name) }))
     }

@@ -29,25 +29,25 @@ extension AdminAPI {
         let found = try await search(request, parameters, limit: query.limit, isOnlyRefused: isOnlyRefused)
         guard !isLocal(request) else { return found }
         let (answer, refused) = (found.accepted, found.refusals.refused ?? [])
-        var notes = found.refusals.warnings ?? []
+        var warnings = found.refusals.warnings ?? []
         if isOnlyRefused,
             let other = try parameters.validated().first(where: { !Self.refusalParameters.contains($0.name) })
         {
-            notes.append("refused mail cannot be searched by \(other.name)")
+            warnings.append("refused mail cannot be searched by \(other.name)")
         }
         if isOnlyRefused, services.storage.requestStore == nil {
-            notes.append("refused mail is recorded from cluster version 3 on")
+            warnings.append("refused mail is recorded from cluster version 3 on")
         }
         if query.isUncertain, await !services.process.isActive(version: 4) {
-            notes.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
+            warnings.append("uncertain mail is recorded from cluster version 4 on; see baton queue list --uncertain")
         }
         if !answer.outdatedNodes.isEmpty {
-            notes.append(
+            warnings.append(
                 "mail that is only on \(answer.outdatedNodes.listed()) may be missing: older releases need the whole address"
             )
         }
-        if answer.mail.isEmpty, refused.isEmpty { notes += await reasonsForNoMatch(to: query, since: answer.since) }
-        return WithRefusals(answer, RefusalAnswer(refused, notes: notes))
+        if answer.mail.isEmpty, refused.isEmpty { warnings += await reasonsForNoMatch(to: query, since: answer.since) }
+        return WithRefusals(answer, RefusalAnswer(refused, warnings: warnings))
     }
 
     /// Runs the stages of the `SearchPlan` until one finds mail.
@@ -80,42 +80,43 @@ extension AdminAPI {
     private func refusedMail(matchingAny queries: [MailQuery]) async -> RefusalAnswer {
         guard let first = queries.first else { return RefusalAnswer([]) }
         var refused: [RefusedMail] = []
-        var notes: [String] = []
+        var warnings: [String] = []
         do throws(ServiceError) {
             try await SenderLog(services).scan(.rows, since: first.since, until: first.until) { mail in
                 if queries.contains(where: { $0.matches(mail) }) { refused.append(mail) }
                 return refused.count < first.limit
             }
         } catch {
-            notes.append("refused mail is missing: \(error)")
+            warnings.append("refused mail is missing: \(error)")
         }
-        return RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(first.limit)), notes: notes)
+        return RefusalAnswer(Array(refused.sorted { $0.at > $1.at }.prefix(first.limit)), warnings: warnings)
     }
 
     /// Notes that explain why this search cannot match anything.
     private func reasonsForNoMatch(to query: MailQuery, since start: String?) async -> [String] {
         let configuration = services.process.currentConfiguration
-        var notes: [String] = []
+        var warnings: [String] = []
         if let subject = query.subject {
             if !configuration.history.hasSubjects {
-                notes.append("subjects are not recorded; to record those of future mail, set history.subjects to true")
+                warnings.append(
+                    "subjects are not recorded; to record those of future mail, set history.subjects to true")
             } else if !subject.contains(where: { $0.isLetter || $0.isNumber }) {
-                notes.append("subjects are searched by words, and the search has none")
+                warnings.append("subjects are searched by words, and the search has none")
             }
         }
-        if query.since > query.until { notes.append("since is later than until") }
+        if query.since > query.until { warnings.append("since is later than until") }
         if let start = start.flatMap({ WallTime(rfc3339: $0) }), query.until < start {
-            notes.append("the period ends before the history begins (history.retention)")
+            warnings.append("the period ends before the history begins (history.retention)")
         }
         if let name = query.upstream, !configuration.upstreams.contains(where: { $0.name == name }) {
-            notes.append("no upstream is named \(name); see baton upstreams list")
+            warnings.append("no upstream is named \(name); see baton upstreams list")
         }
         if let name = query.user, !name.isEmpty, IPAddress(client: name) == nil,
-            let note = await unknownSenderWarning(name)
+            let warning = await unknownSenderWarning(name)
         {
-            notes.append(note)
+            warnings.append(warning)
         }
-        return notes
+        return warnings
     }
 }
 

@@ -8,7 +8,7 @@ internal import Primitives
 extension AdminAPI {
     func bans() async -> BansAnswer {
         let bans = await services.records.records(prefix: Ban.prefix).compactMap { Ban($0) }
-        return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.Ban($0) })
+        return BansAnswer(bans: bans.sorted { ($0.at, $0.address) < ($1.at, $1.address) }.map { BansAnswer.Entry($0) })
     }
 
     func liftBans(_ request: RoutedRequest, _ body: BansRequest) async throws(ServiceError) -> DoneAnswer {

@@ -23,8 +23,8 @@ extension AdminAPI {
         try await confirm(services.records.write([rule.write], by: rule.by), as: .init("mail \(scope.words)"), request)
         var text = "queued and new mail \(scope.words) is held"
         // Only warn about an unknown sender, because a removed sender may still have queued mail.
-        if let name = scope.user, let note = await unknownSenderWarning(name) {
-            text += "; warning: \(note). To undo the hold: baton reputation release \(scope.options)"
+        if let name = scope.user, let warning = await unknownSenderWarning(name) {
+            text += "; warning: \(warning). To undo the hold: baton reputation release \(scope.options)"
         }
         return DoneAnswer(text: text)
     }

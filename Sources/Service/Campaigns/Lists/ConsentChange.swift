@@ -30,15 +30,15 @@ struct ConsentChange {
             return [subject, everyList]
         }
         if !dryRun { try await store.reveal(subjects.map(\.address), user: list.key, list: list.name) }
-        let present = try await store.find(subjects.flatMap(scopes))
+        let existing = try await store.find(subjects.flatMap(scopes))
         // An export shows an opt-out from all lists as an opt-out from this list. Reimporting it must not add a second entry.
-        let new = optOuts.filter { $1.merged(present[$0]) != present[$0] && $1 != present[scopes($0)[1]] }.map {
+        let new = optOuts.filter { $1.merged(existing[$0]) != existing[$0] && $1 != existing[scopes($0)[1]] }.map {
             (subject: $0, optOut: $1)
         }
         let excluded = subjects.filter { optOuts[$0] == nil }
-            .map { (subject: $0, entries: scopes($0).filter { present[$0] != nil }) }.filter { !$0.entries.isEmpty }
+            .map { (subject: $0, entries: scopes($0).filter { existing[$0] != nil }) }.filter { !$0.entries.isEmpty }
         let ended = excluded.filter {
-            optIns.contains($0.subject) && $0.entries.allSatisfy { present[$0]?.origin == .neverSubscribed }
+            optIns.contains($0.subject) && $0.entries.allSatisfy { existing[$0]?.origin == .neverSubscribed }
         }
         (change.unsubscribed, change.neverSubscribed) = (new.count, new.count { $0.optOut.origin == .neverSubscribed })
         (change.optedIn, change.stillUnsubscribed) = (ended.count, excluded.count - ended.count)

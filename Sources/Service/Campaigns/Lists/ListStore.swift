@@ -158,8 +158,8 @@ struct ListStore: Sendable {
     /// Removes these contacts from this node's store, and returns how many of them existed.
     func remove(_ ids: [String], from collection: String, dryRun: Bool = false) async throws(ServiceError) -> Int {
         try await store.change { file throws(DatabaseError) in
-            let present = try file.entries(Array(Set(ids)), in: collection).filter { !$0.value.isEmpty }
-            return (dryRun ? [] : present.map { StoreEntry(removing: $0.key, in: collection) }, present.count)
+            let existing = try file.entries(Array(Set(ids)), in: collection).filter { !$0.value.isEmpty }
+            return (dryRun ? [] : existing.map { StoreEntry(removing: $0.key, in: collection) }, existing.count)
         }
     }
 

@@ -118,11 +118,11 @@ package struct UnsubscribeService: Service {
             }
         }
         let isCurrent = await services.catchUp()
-        let present = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
+        let existing = try await services.withEvents { [all = Array(entries.keys)] events throws(DatabaseError) in
             try await events.unsubscriptions.find(all)
         }
-        let all = entries.map { (subject: $0.key, optOut: $0.value.merged(present[$0.key])) }
-        let changed = all.filter { present[$0.subject] != (isAdding ? $0.optOut : nil) }
+        let all = entries.map { (subject: $0.key, optOut: $0.value.merged(existing[$0.key])) }
+        let changed = all.filter { existing[$0.subject] != (isAdding ? $0.optOut : nil) }
         (change.changed, change.unchanged) = (
             changed.count, max(0, asked.unsubscribes.count - change.refused.count - changed.count)
         )

@@ -61,10 +61,10 @@ package final class ErasureSweeper: Sendable {
         try await SenderLog(services).applyErasures()
         // Before version 2 journals cannot be compacted, which `baton erase` reports.
         if await services.state.status().versions.mayWrite(2) {
-            let patientUntil = Clock.instant() + ErasureSweeper.journalTimeout
+            let journalDeadline = Clock.instant() + ErasureSweeper.journalTimeout
             func waitToRetry() async -> Bool {
                 await sleeper.sleep(seconds: ErasureSweeper.pollInterval)
-                return !Task.isCancelled && (Clock.instant() < patientUntil || history.erasures.unswept == due)
+                return !Task.isCancelled && (Clock.instant() < journalDeadline || history.erasures.unswept == due)
             }
             let time = WallTime(milliseconds: latest)
             guard try await catchUp(openedBy: time, waitToRetry) else { return }

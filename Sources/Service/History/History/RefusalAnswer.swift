@@ -12,8 +12,8 @@ package struct RefusalAnswer: Codable, Sendable {
     /// Explains why the search cannot match anything, for example because subjects are not recorded.
     package var warnings: [String]?
 
-    package init(_ refused: [RefusedMail], notes: [String] = []) {
-        (self.refused, self.warnings) = (refused.isEmpty ? nil : refused, notes.isEmpty ? nil : notes)
+    package init(_ refused: [RefusedMail], warnings: [String] = []) {
+        (self.refused, self.warnings) = (refused.isEmpty ? nil : refused, warnings.isEmpty ? nil : warnings)
     }
 }
 

@@ -78,7 +78,7 @@ extension HistoryService {
     private func ask(_ query: ReportQuery) async throws(ServiceError) -> ReportAnswer {
         var sums = ReportSums()
         var silent: Set<String> = []
-        // Split the query: a request between nodes is limited to 256 KiB, and each entry of `countingNodes` takes up to 100 bytes.
+        // Split the query: a request between nodes is limited to 256 KiB, and each entry of `counters` takes up to 100 bytes.
         for part in query.split(maximumCounters: 2000) { silent.formUnion(try await add(part, to: &sums)) }
         var answer = ReportAnswer(query, sums, isShared: false)
         answer.silent = silent.sorted()

@@ -13,7 +13,7 @@ struct DayReport {
     private let file: HistoryFile
     private let query: ReportQuery
     private let hasNotes: Bool
-    /// The origin node of each segment that this node counts, by journal key. `countedSegments` is for mail, `ownComplaints` for complaints.
+    /// The origin node of each segment that this node counts, by journal key. Complaints are in `ownComplaints`.
     private var countedSegments: [Int64: String] = [:]
     private var ownComplaints: [Int64: String]
 

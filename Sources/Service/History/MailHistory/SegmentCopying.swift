@@ -131,8 +131,8 @@ extension MailHistory {
         try database.execute("PRAGMA synchronous = FULL;")
         try database.transaction { () throws(DatabaseError) in
             try DayFile.createTables(in: database, withMessages: file.hasMessages)
-            let present = try database.segments(of: file)
-            for segment in segments where present[segment.journal]?.isBehind(segment.position) ?? true {
+            let existing = try database.segments(of: file)
+            for segment in segments where existing[segment.journal]?.isBehind(segment.position) ?? true {
                 try segment.write(to: database, erasures)
                 if !hasRows || !segment.position.hasRows { try database.add(flags: .trimmed) }
             }

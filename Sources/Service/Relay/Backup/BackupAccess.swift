@@ -105,20 +105,20 @@ package struct BackupStore: Sendable {
 
     package func progress(_ keys: [String]) async -> Result<[String: String], DatabaseError> {
         await store.read { file throws(DatabaseError) in
-            var notes: [String: String] = [:]
+            var markers: [String: String] = [:]
             for key in keys {
-                notes[key] = try file.entry(key, in: BackupStore.progressCollection).map {
+                markers[key] = try file.entry(key, in: BackupStore.progressCollection).map {
                     String(decoding: $0.value, as: UTF8.self)
                 }
             }
-            return notes
+            return markers
         }
     }
 
     /// Returns whether a majority of the nodes has stored the notes, and with them all earlier changes of this node.
-    package func write(notes: [String: String]) async -> Result<Bool, DatabaseError> {
+    package func write(markers: [String: String]) async -> Result<Bool, DatabaseError> {
         await store.write(
-            notes.map {
+            markers.map {
                 StoreEntry(collection: BackupStore.progressCollection, key: $0.key, value: Array($0.value.utf8))
             },
             within: RelayHandle.timeout)

@@ -141,13 +141,13 @@ final class Deliveries {
     }
 
     /// Tests whether the named upstream accepts a connection, the login and these senders.
-    func check(_ name: String, senders: [Address], patience: Duration) async -> Result<CheckedSession, UpstreamFailure>
+    func check(_ name: String, senders: [Address], timeLimit: Duration) async -> Result<CheckedSession, UpstreamFailure>
     {
         guard let route = routes[name] else {
             return .failure(.init(stage: .connect, text: "no upstream is named \(name)"))
         }
         let connection = UpstreamConnection(ConnectionID(0), route, self, hostname: hostname, to: nil)
-        return await connection.check(senders, patience: patience)
+        return await connection.check(senders, timeLimit: timeLimit)
     }
 
     func transact(_ id: ConnectionID, _ transaction: Transaction) {

@@ -342,7 +342,7 @@ extension MailExchangers.Settings {
     init(_ configuration: Configuration) {
         let names = [configuration.smtp.hostname] + configuration.upstreams.flatMap(\.heloNames)
         self.init(
-            dns: configuration.dns, own: Set(names.map { $0.lowercased() }),
+            dns: configuration.dns, ownHostNames: Set(names.map { $0.lowercased() }),
             ports: Set(configuration.smtp.listeners.map(\.address.port)))
     }
 }

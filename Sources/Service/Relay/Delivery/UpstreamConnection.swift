@@ -153,10 +153,10 @@ final class UpstreamConnection {
     }
 
     /// Opens a connection, logs in, names each sender and quits.
-    func check(_ senders: [Address], patience: Duration) async -> Result<CheckedSession, UpstreamFailure> {
+    func check(_ senders: [Address], timeLimit: Duration) async -> Result<CheckedSession, UpstreamFailure> {
         sendersToCheck = senders
         for limit in [\ClientTimeouts.connect, \.greeting, \.command] {
-            timeouts[keyPath: limit] = min(timeouts[keyPath: limit], patience)
+            timeouts[keyPath: limit] = min(timeouts[keyPath: limit], timeLimit)
         }
         await open()
         defer { connection?.close() }

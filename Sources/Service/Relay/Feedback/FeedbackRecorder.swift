@@ -67,7 +67,7 @@ package final class FeedbackRecorder: Sendable {
     struct State: Sendable {
         var index = SentIndex()
         var seenEvents = HeardEvents()
-        /// Events that are in `seenEvents` but not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
+        /// The `seenEvents` that are not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
         var unstored: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
         var inFlight: [Recipient: (upstream: String, address: [UInt8], since: Instant)] = [:]

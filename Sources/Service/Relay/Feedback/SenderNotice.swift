@@ -73,7 +73,7 @@ extension FeedbackRecorder {
                     }
                 },
                 log: { record in host.log.log("feedback", .info, record.fields) },
-                publish: { [me = localNode] reports in
+                publish: { [localNode] reports in
                     if let failure = await host.unsubscribe(after: reports) { return failure }
                     return await host.record(reports, on: localNode)
                 },

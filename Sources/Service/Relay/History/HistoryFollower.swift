@@ -227,7 +227,7 @@ package final class HistoryFollower: Sendable {
         _ = baton_yield_to_others()
         var reader: HistoryReader?
         var retryAt = Instant(nanoseconds: 0)
-        var boundAt = Clock.instant() + .minutes(1)
+        var limitsDueAt = Clock.instant() + .minutes(1)
         var quarantines = 0
         var batch: [Work] = []
         while inbox.receive(into: &batch, within: upkeep.isBusy ? 0 : HistoryFollower.pollSeconds) {
@@ -261,9 +261,9 @@ package final class HistoryFollower: Sendable {
                 if !error.isDamaged || !history.hasDamage { retryAt = now + .minutes(1) }
             }
             upkeep.run(limits, reader?.writer, health: upkeepHealth)
-            if now >= boundAt {
+            if now >= limitsDueAt {
                 traces.enforceLimits()
-                boundAt = now + .minutes(1)
+                limitsDueAt = now + .minutes(1)
             }
             for work in batch {
                 switch work {

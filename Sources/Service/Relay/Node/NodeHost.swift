@@ -358,7 +358,7 @@ extension NodeHost {
 
     /// Above 10,000 messages, the queue counts are cached (1 s per 100,000 messages), so that status requests do not slow mail.
     func status() async -> NodeStatus {
-        if let counted = cachedQueueCount, cachedQueueCount.until > Clock.instant() {
+        if let cachedQueueCount, cachedQueueCount.until > Clock.instant() {
             return withNode { $0.status(at: Clock.now(), counted: cachedQueueCount.queue) }
         }
         var count = QueueCount()

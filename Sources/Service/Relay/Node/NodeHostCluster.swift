@@ -20,7 +20,7 @@ extension NodeHost {
         case .met(let peer): recordContact(peer)
         case .stop(let reason):
             log.log("broken-promise", .error, [.init("reason", reason)])
-            // Flush the log now, because `mustEnd` exits without doing so.
+            // Flush the log now, because `terminateProcess` exits without doing so.
             log.stop()
             terminateProcess(reason)
         }

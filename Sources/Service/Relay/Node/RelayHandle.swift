@@ -195,16 +195,16 @@ package final class RelayHandle: @unchecked Sendable {
 
     /// Checks a relay host without sending a message, and tells the node the result.
     ///
-    /// - Parameter patience: The longest wait for each reply, if that is less than the upstream's own timeouts.
+    /// - Parameter timeLimit: The longest wait for each reply, if that is less than the upstream's own timeouts.
     package func check(
-        _ upstream: Upstream, patience: Duration
+        _ upstream: Upstream, timeLimit: Duration
     ) async -> (result: Result<CheckedSession, UpstreamFailure>, senders: [Address]) {
         await onLoopAsync { [self] host in
             let senders = host.withNode { $0.sendersToCheck(at: upstream.name, Clock.now()) }
             // The upstream sees the tagged sender, if it has one.
             let tagged = feedback.tags?.sender(of: MessageID(ULID(high: 0, low: 0)), recipient: nil, at: upstream.name)
             let paths = senders.map { tagged ?? $0.address }
-            let result = await deliveries.check(upstream.name, senders: paths, patience: patience)
+            let result = await deliveries.check(upstream.name, senders: paths, timeLimit: timeLimit)
             // Without further checks, a failure would be shown for ever.
             if currentConfiguration.delivery.checkInterval != nil {
                 host.withNode { $0.record(result, of: upstream, senders: senders, at: Clock.now()) }

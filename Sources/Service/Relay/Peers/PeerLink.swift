@@ -39,7 +39,7 @@ final class PeerLink {
         while !Task.isCancelled, !peers.isStopped {
             // Redial a peer that has gone quiet even while connected: after a partition heals, TCP's retransmission backoff can
             // stall the old connection for as long as the partition lasted.
-            if let met = lastPeer, let peer = peers.peers[lastPeer], peer.dialed != nil, !peers.isQuiet(peer) {
+            if let lastPeer, let peer = peers.peers[lastPeer], peer.dialed != nil, !peers.isQuiet(peer) {
                 await peer.waitForDialedConnectionToEnd(or: peer.heardAt + peers.limits.redialAfter, on: peers.loop)
                 if peer.dialed == nil { guard await sleepWithJitter(for: pause) else { return } }
                 continue  // the peer may have sent data meanwhile, or been reached by a probe or another link

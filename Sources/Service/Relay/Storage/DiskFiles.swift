@@ -54,8 +54,8 @@ extension DiskThread {
         compactions[journal]?.isObsolete = true
         guard let file = files[journal] else { return }
         deleting[journal] = false
-        let keepHistory = helpers.saveTraces
-        helpers.background.begin { keepHistory(journal, file) }
+        let saveTraces = helpers.saveTraces
+        helpers.background.begin { saveTraces(journal, file) }
         removeFile(of: journal)
     }
 

@@ -37,18 +37,18 @@ package final class FeedbackMonitor: Sendable {
 
     func recordDelivery(to recipient: [UInt8], by upstream: String, at now: Instant) {
         let (place, hash) = UpstreamEvidence.key(recipient)
-        update(upstream) { proof in
-            proof.recipients[place] = hash
-            proof.unreported += 1
-            if proof.unreported == Self.minimumSamples { proof.unreportedSince = now }
+        update(upstream) { evidence in
+            evidence.recipients[place] = hash
+            evidence.unreported += 1
+            if evidence.unreported == Self.minimumSamples { evidence.unreportedSince = now }
         }
     }
 
     /// This node has recorded a report, whichever node received it.
     func recordReport(by upstream: String, isDelivery: Bool) {
-        update(upstream) { proof in
-            (proof.hasMatched, proof.unusableEvents) = (true, nil)
-            proof.unreported = isDelivery ? 0 : max(0, proof.unreported - 1)
+        update(upstream) { evidence in
+            (evidence.hasMatched, evidence.unusableEvents) = (true, nil)
+            evidence.unreported = isDelivery ? 0 : max(0, evidence.unreported - 1)
         }
     }
 
@@ -68,9 +68,9 @@ package final class FeedbackMonitor: Sendable {
     private func countUnusableEvent(
         _ addresses: [some Sequence<UInt8>], _ upstream: String, _ reason: String, _ now: Instant
     ) {
-        update(upstream) { proof in
-            guard addresses.contains(where: { proof.knows($0) }) else { return }
-            proof.unusableEvents = ((proof.unusableEvents?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)
+        update(upstream) { evidence in
+            guard addresses.contains(where: { evidence.knows($0) }) else { return }
+            evidence.unusableEvents = ((evidence.unusableEvents?.count ?? 0) + 1, reason.truncated(toBytes: 200), now)
         }
     }
 
@@ -88,27 +88,29 @@ package final class FeedbackMonitor: Sendable {
             }
             // Once an upstream has confirmed its mail, `upstream-silent` reports missing confirmations.
             let isProved = upstream.confirmationSeconds != nil
-            let patience =
+            let reportTimeout =
                 isProved || feedback.isFailuresOnly ? nil : configuration.delivery.checkInterval.map { $0 * 2 }
-            update(upstream.name) { proof in
-                if !isProved, !proof.hasMatched { status.upstreams[index].untested?.append("feedback") }
-                if let problem = problem(of: upstream.name, proof, patience: patience, now) {
+            update(upstream.name) { evidence in
+                if !isProved, !evidence.hasMatched { status.upstreams[index].untested?.append("feedback") }
+                if let problem = problem(of: upstream.name, evidence, reportTimeout: reportTimeout, now) {
                     status.problems.append(problem)
                 }
             }
         }
     }
 
-    private func problem(of name: String, _ proof: UpstreamEvidence, patience: Duration?, _ now: Instant) -> Problem? {
+    private func problem(of name: String, _ evidence: UpstreamEvidence, reportTimeout: Duration?, _ now: Instant)
+        -> Problem?
+    {
         let summary: String
         let advice: String
-        if let useless = proof.unusableEvents, useless.count >= Self.minimumSamples,
+        if let useless = evidence.unusableEvents, useless.count >= Self.minimumSamples,
             now - useless.at < Self.evidenceLifetime
         {
             summary = "the events of \(name) on recent mail \(useless.reason)"
             advice = "compare the feedback settings of \(name) with the webhook at the provider, then: baton reload"
-        } else if let patience, let since = proof.unreportedSince, proof.unreported >= Self.minimumSamples,
-            now - since >= patience
+        } else if let reportTimeout, let since = evidence.unreportedSince, evidence.unreported >= Self.minimumSamples,
+            now - since >= reportTimeout
         {
             summary = "\(name) has confirmed none of the mail that it accepted in the last \((now - since).short)"
             advice =

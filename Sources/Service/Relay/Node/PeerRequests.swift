@@ -48,7 +48,7 @@ final class PeerRequests {
 
     init(_ host: NodeHost) { self.host = host }
 
-    func answer(with answerer: @escaping RequestHandler) { self.requestHandler = answerer }
+    func answer(with requestHandler: @escaping RequestHandler) { self.requestHandler = requestHandler }
 
     func stop() {
         if let timer { host.loop.cancel(timer) }
@@ -136,7 +136,7 @@ final class PeerRequests {
     // MARK: Answering
 
     func handleRequest(by peer: ReplicaID, _ ask: Ask) {
-        guard let answerer = requestHandler else { return }
+        guard let requestHandler else { return }
         let now = Clock.instant()
         switch responseCache.lookUp(ask.id, at: now) {
         case .working: return

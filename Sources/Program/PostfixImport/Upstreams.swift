@@ -197,7 +197,7 @@ final class Upstreams {
             return nil
         }
         guard !isOAuthToken(password, parameters) else {
-            converter.note(
+            converter.addDifference(
                 entry.origin,
                 "not converted: this OAuth 2 login (XOAUTH2) has a token or its file in place of a password. Before "
                     + "the cut-over, add the login with baton setup --provider google or microsoft365, or set oauth")

@@ -39,6 +39,7 @@ struct Turn: Sendable {
 
 extension Instant? {
     /// Keeps the earlier of two deadlines. Nil means none.
+    @inline(__always)
     mutating func bringForward(to other: Instant?) {
         if let other, map({ other < $0 }) ?? true { self = other }
     }

@@ -16,12 +16,13 @@ extension Outbound {
         _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ turn: inout Turn
     ) -> [UInt32] {
         let (job, lane) = (handed.job, source.lane)
-        let rejected = zip(handed.recipients, results).filter { recipient, result in
-            guard let reply = result.reply, !reply.isSuccess else { return false }
-            return router.classify(
-                reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient, queue, configuration
-            ).against
-                == .concurrency
+        // A closure would copy the router for each recipient.
+        var rejected: [UInt32] = []
+        for (recipient, result) in zip(handed.recipients, results) {
+            guard let reply = result.reply, !reply.isSuccess else { continue }
+            let meaning = router.classify(
+                reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient, queue, configuration)
+            if meaning.against == .concurrency { rejected.append(recipient) }
         }
         guard !rejected.isEmpty else { return [] }
         closeAfterPipelined(id, lane, &queue, &router, &turn)
@@ -36,7 +37,7 @@ extension Outbound {
         }
         guard mayRetry, queue.jobs[job].concurrencyRetries < Lane.maximumConcurrencyRetries else { return [] }
         queue.jobs[job].retryAfterConcurrencyLimit()
-        return rejected.map(\.0)
+        return rejected
     }
 
     /// Closes the connection, after the transaction that is already pipelined on it.

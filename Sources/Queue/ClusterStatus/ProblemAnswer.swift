@@ -31,6 +31,13 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
     /// The problems that follow from this one, and are not listed separately.
     package var includes: [ProblemAnswer]?
 
+    private enum CodingKeys: String, CodingKey {
+        case name, severity, summary, says, effect
+        case baton = "baton"
+        case you = "you"
+        case nodes, subject, provider, messages, action, upstream, includes
+    }
+
     /// Nil for a problem of a newer version.
     package var kind: Problem.Kind? { Problem.Kind(rawValue: name) }
     package var isDegraded: Bool { severity == Problem.Severity.degraded.rawValue }

@@ -162,7 +162,7 @@ struct LiveNodeTests {
             let features = Features(runner.handle)
             while await runner.handle.suppressionStore() == nil { try await Task.sleep(for: .milliseconds(5)) }
             let entry = Suppression(
-                address: "ann@example.net", cause: .hand, reason: "", by: "test", upstream: "", at: Clock.wall(),
+                address: "ann@example.net", cause: .manual, reason: "", by: "test", upstream: "", at: Clock.wall(),
                 until: nil)
             #expect(await features.services.records.write([entry.write], by: "test") == .done)
             let answer = await AdminAPI(features, scope: .local).answer(

@@ -41,10 +41,10 @@ struct HourlyUseTests {
     func gossip() {
         var (first, second, third) = (HourlyUse(), HourlyUse(), HourlyUse())
         for _ in 0..<6 { _ = first.reserve("ann", recipients: 2, ten, at: noon) }
-        let early = first.told(at: noon)
+        let early = first.publish(at: noon)
         for _ in 0..<3 { _ = first.reserve("ann", recipients: 2, ten, at: noon) }
-        for heard in [first.told(at: noon), early, early] { second.absorb(heard, at: noon + .minutes(1)) }
-        third.absorb(second.told(at: noon + .minutes(1)), at: noon + .minutes(2))
+        for heard in [first.publish(at: noon), early, early] { second.absorb(heard, at: noon + .minutes(1)) }
+        third.absorb(second.publish(at: noon + .minutes(1)), at: noon + .minutes(2))
         #expect(third.reserve("ann", recipients: 1, ten, at: noon + .minutes(2)) == .granted)
         #expect(third.reserve("ann", recipients: 1, ten, at: noon + .minutes(2)) != .granted)
         third.absorb([0xff, 0xff, 0x01], at: noon)

@@ -95,7 +95,7 @@ extension SimulatedLetter {
     var isProbe: Bool { if case .probe = message { true } else { false } }
     var isClaimAnswers: Bool { if case .claimAnswers = message { true } else { false } }
     var isClaim: Bool { if case .claim = message { true } else { false } }
-    var isPulse: Bool { if case .pulse = message { true } else { false } }
+    var isHeartbeat: Bool { if case .pulse = message { true } else { false } }
     var isPulseReply: Bool { if case .pulseReply = message { true } else { false } }
     var isDurable: Bool { if case .durable = message { true } else { false } }
     func isBetween(_ a: Int, _ b: Int) -> Bool { (from, to) == (a, b) || (from, to) == (b, a) }

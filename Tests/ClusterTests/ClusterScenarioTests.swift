@@ -81,12 +81,12 @@ enum ClusterScenarios {
     /// Node 0's pulses are late, and so is its timer: by then node 1 has begun a claim, which node 2 would grant.
     @Sendable static func renewedClaimant(_ mutations: Set<Mutation>) -> ClusterScenario {
         let scenario = ClusterScenario(mutations, chunk: 1000)
-        scenario.hold { ($0.from == 0 && $0.isPulse) || ($0.to == 1 && $0.isClaimAnswers) }
+        scenario.hold { ($0.from == 0 && $0.isHeartbeat) || ($0.to == 1 && $0.isClaimAnswers) }
         scenario.run(1500)
         scenario.simulation.isTimerLate = [0]
         scenario.mayClaim(1)
         scenario.run { scenario.simulation.held.contains { $0.isClaimAnswers && $0.from == 2 } }
-        if let pulse = scenario.simulation.held.last(where: { $0.isPulse && $0.to == 1 }) {
+        if let pulse = scenario.simulation.held.last(where: { $0.isHeartbeat && $0.to == 1 }) {
             scenario.simulation.schedule(.deliver(pulse), after: 1000)
         }
         scenario.run(20)
@@ -194,7 +194,7 @@ enum ClusterScenarios {
     @Sendable static func ownShare(_ mutations: Set<Mutation>) -> ClusterScenario {
         let scenario = ClusterScenario(mutations, chunk: 1000, lease: .milliseconds(500))
         scenario.hold {
-            ($0.from == 0 && $0.to == 1 && $0.isPulse) || ($0.to == 0 && ($0.isPulseReply || $0.isAppend))
+            ($0.from == 0 && $0.to == 1 && $0.isHeartbeat) || ($0.to == 0 && ($0.isPulseReply || $0.isAppend))
         }
         scenario.run(330)
         scenario.simulation.isTimerLate = [0]

@@ -71,11 +71,11 @@ struct WhoClaimsTests {
         var firsts: [ReplicaID: Int] = [:]
         for _ in 0..<5000 {
             let journal = JournalID(ULID(high: random.next(), low: random.next()))
-            let order = WhoClaims.order(ids, for: journal)
-            #expect(order == WhoClaims.order(ids.reversed(), for: journal))
+            let order = ClaimOrder.order(ids, for: journal)
+            #expect(order == ClaimOrder.order(ids.reversed(), for: journal))
             firsts[order[0], default: 0] += 1
             // Without the first, the rest keep their order.
-            #expect(WhoClaims.order(order.dropFirst(), for: journal) == Array(order.dropFirst()))
+            #expect(ClaimOrder.order(order.dropFirst(), for: journal) == Array(order.dropFirst()))
         }
         for id in ids { #expect((800...1200).contains(firsts[id] ?? 0)) }
     }

@@ -10,12 +10,12 @@ struct SimulatedJournalFiles {
         case write(offset: Int, [UInt8])
         case cut(Int)
         case promise(Promise)
-        case entomb(Tombstone)
+        case writeTombstone(Tombstone)
 
         var isOfFile: Bool {
             switch self {
             case .write, .cut: true
-            case .promise, .entomb: false
+            case .promise, .writeTombstone: false
             }
         }
     }
@@ -34,7 +34,7 @@ struct SimulatedJournalFiles {
                 bytes.replaceSubrange(offset..<min(bytes.count, offset + new.count), with: new)
             case .cut(let length): if length < bytes.count { bytes.removeLast(bytes.count - length) }
             case .promise(let new): promise = new
-            case .entomb(let new):
+            case .writeTombstone(let new):
                 tombstone = new
                 bytes = []
                 promise = nil
@@ -72,7 +72,7 @@ struct SimulatedJournalFiles {
                 durableRuns.append(count: UInt64(frame.length), epoch: frame.epoch)
             }
         case .cut(let length): durableRuns.cut(to: UInt64(length))
-        case .entomb: durableRuns = EpochRuns()
+        case .writeTombstone: durableRuns = EpochRuns()
         case .promise: break
         }
     }

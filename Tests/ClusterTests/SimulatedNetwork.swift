@@ -89,10 +89,10 @@ extension ClusterSimulation {
             tell("\(node.name) cuts \(journal.short) to \(length)")
             invariants.cut(journal, to: length, by: node)
             ask(.cut(Int(length)), journal, mark, node)
-        case .entomb(let tombstone, let mark):
+        case .writeTombstone(let tombstone, let mark):
             tell("\(node.name) entombs \(tombstone.journal.short)")
             invariants.entombed(tombstone.journal, by: node)
-            ask(.entomb(tombstone), tombstone.journal, mark, node)
+            ask(.writeTombstone(tombstone), tombstone.journal, mark, node)
         case .forgetTombstone(let journal): node.disk[journal] = nil
         case .damaged(let journal):
             tell("\(node.name)'s copy of \(journal.short) is not whole")

@@ -60,12 +60,12 @@ struct WireTests {
             .lateOutcome(
                 LateOutcome(
                     journal: journal, epoch: 1, message: MessageID(.zero), recipient: 2, outcome: [3])),
-            .maybeTaken([Fingerprint(.key, high: 1, low: 2), Fingerprint(.content, high: 0, low: 0)], by: b),
+            .possibleAccepts([Fingerprint(.key, high: 1, low: 2), Fingerprint(.content, high: 0, low: 0)], by: b),
             .findKey(Fingerprint(.key, high: 3, low: .max)), .unknownKey(Fingerprint(.key, high: .max, low: 4)),
             .taken(
                 journal,
                 [
-                    TakenMessage(
+                    ConfirmedAccept(
                         fingerprint: Fingerprint(.content, high: 1, low: 2), id: MessageID(ULID(high: 3, low: 4)),
                         age: .milliseconds(5))
                 ]),

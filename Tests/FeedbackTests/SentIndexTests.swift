@@ -74,7 +74,7 @@ struct SentIndexTests {
 
     @Test("the same outcome is heard once, by whichever name")
     func heard() {
-        var heard = HeardEvents()
+        var heard = SeenEvents()
         heard.add(record(event: "e1"))
         #expect(heard.knows(record(event: "e1")))
         #expect(heard.knows(record(event: "e2")))

@@ -13,7 +13,7 @@ func fuzzReply(_ bytes: [UInt8]) throws(Broken) {
     for reply in whole.replies.prefix(8) {
         _ = ReplyClassifier.standard.classify(reply, at: .rcpt, provider: nil, quoting: quoted)
     }
-    guard let id = SpokenReply.remoteID(ofAccepting: bytes[...]) else { return }
+    guard let id = QuotedReply.remoteID(ofAccepting: bytes[...]) else { return }
     try expect(!id.isEmpty && !id.contains(0x20), "the queue id \(id) is not one word")
 }
 

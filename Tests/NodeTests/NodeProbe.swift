@@ -8,7 +8,7 @@ import Testing
 @testable import SMTP
 
 /// What an upstream told of one recipient.
-typealias Told = SMTP.RecipientResult
+typealias UpstreamResult = SMTP.RecipientResult
 
 /// A node without a shell: a disk in memory that answers at once, or when told; upstreams that say what the test says;
 /// a clock that stands still until it is moved. Records everything that the node wanted.
@@ -32,7 +32,7 @@ final class NodeProbe {
     // What the node wanted.
     private(set) var answers: [Ticket: SubmissionAnswer] = [:]
     private(set) var commandAnswers: [CommandAnswer] = []
-    private(set) var notes: [Note] = []
+    private(set) var logEvents: [LogEvent] = []
     private(set) var connects: [(id: ConnectionID, upstream: String)] = []
     /// For which recipient domain each was wanted, by upstreams that deliver directly.
     private(set) var domains: [ConnectionID: DirectTarget] = [:]
@@ -74,14 +74,14 @@ final class NodeProbe {
     @discardableResult
     func started() -> NodeProbe {
         perform { node.start(at: now, into: &$0) }
-        tellSpace()
+        reportDiskSpace()
         return self
     }
 
     // MARK: Events
 
     /// How much room there is: a full disk has none.
-    func tellSpace() {
+    func reportDiskSpace() {
         feed(.diskSpace(free: isFull ? 0 : .gibibytes(50), total: .gibibytes(100)))
     }
 
@@ -305,7 +305,7 @@ final class NodeProbe {
 
     /// Ends a transaction with the same for all recipients, or with one result each.
     func end(
-        _ transaction: Transaction, _ results: Told..., usable: Bool = true, stale: Bool = false
+        _ transaction: Transaction, _ results: UpstreamResult..., usable: Bool = true, stale: Bool = false
     ) {
         let all =
             results.count == 1
@@ -423,7 +423,7 @@ final class NodeProbe {
         case .recorded(_, let refused): if let refused { refusedRecords.append(refused) }
         case .suppressions(let request): storeRequests.append(request)
         case .forgotten, .asked, .answered: break
-        case .note(let note): notes.append(note)
+        case .log(let logEvent): logEvents.append(logEvent)
         // No session is in the middle of anything.
         case .drainRequested: diskEvents.append(.drain)
         case .drainSessions: diskEvents.append(.sessionsEnded)
@@ -445,14 +445,14 @@ final class NodeProbe {
         case .write(let journal, let offset, let bytes, let mark):
             #expect(UInt64(files[journal]?.count ?? 0) == offset, "frames are appended without gaps")
             files[journal, default: []].append(contentsOf: bytes)
-            note(bytes, of: journal, at: offset)
+            recordFrames(bytes, of: journal, at: offset)
             synced[journal] = synced[journal] ?? 0
             ends[journal, default: [:]][mark] = offset + UInt64(bytes.count)
             diskEvents.append(.cluster(.stored(journal, through: mark)))
         case .cut(let journal, let end, let mark):
             files[journal] = Array((files[journal] ?? []).prefix(Int(end)))
             diskEvents.append(.cluster(.stored(journal, through: mark)))
-        case .entomb(let tombstone, let mark):
+        case .writeTombstone(let tombstone, let mark):
             files[tombstone.journal] = nil
             promises[tombstone.journal] = nil
             deleted.append(tombstone.journal)
@@ -496,7 +496,7 @@ final class NodeProbe {
     }
 
     /// Each of the frames that were appended together.
-    private func note(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) {
+    private func recordFrames(_ bytes: [UInt8], of journal: JournalID, at offset: UInt64) {
         var start = 0
         while start < bytes.count {
             let place = offset + UInt64(start)
@@ -528,22 +528,24 @@ extension NodeProbe {
     var problems: [String] { status.problems.map(\.name) }
     /// The statuses of a message's results as the log has them.
     func results(_ id: MessageID) -> [String] {
-        notes.compactMap { if case .result(let result) = $0, result.id == id { result.status.rawValue } else { nil } }
+        logEvents.compactMap {
+            if case .result(let result) = $0, result.id == id { result.status.rawValue } else { nil }
+        }
     }
-    func has(_ matches: (Note) -> Bool) -> Bool { notes.contains(where: matches) }
+    func has(_ matches: (LogEvent) -> Bool) -> Bool { logEvents.contains(where: matches) }
 }
 
-extension Told {
-    static let delivered = Told(.delivered(Reply(250, 2, 0, 0, "Ok")), at: .finalDot)
-    static let unanswered = Told(.unanswered("no answer in time"), at: .finalDot)
-    static func failed(_ code: Int, _ stage: Stage = .rcpt, _ text: String = "no") -> Told {
-        Told(.failed(Reply(code, 5, 1, 1, text)), at: stage)
+extension UpstreamResult {
+    static let delivered = UpstreamResult(.delivered(Reply(250, 2, 0, 0, "Ok")), at: .finalDot)
+    static let unanswered = UpstreamResult(.unanswered("no answer in time"), at: .finalDot)
+    static func failed(_ code: Int, _ stage: Stage = .rcpt, _ text: String = "no") -> UpstreamResult {
+        UpstreamResult(.failed(Reply(code, 5, 1, 1, text)), at: stage)
     }
-    static func deferred(_ code: Int, _ stage: Stage = .rcpt) -> Told {
-        Told(.deferred(Reply(code, 4, 2, 0, "later")), at: stage)
+    static func deferred(_ code: Int, _ stage: Stage = .rcpt) -> UpstreamResult {
+        UpstreamResult(.deferred(Reply(code, 4, 2, 0, "later")), at: stage)
     }
-    static func notSent(_ reason: NotSent, _ stage: Stage = .mail) -> Told {
-        Told(.notSent(reason, nil), at: stage)
+    static func notSent(_ reason: NotSent, _ stage: Stage = .mail) -> UpstreamResult {
+        UpstreamResult(.notSent(reason, nil), at: stage)
     }
 }
 

@@ -11,7 +11,7 @@ struct ConfirmationWatchTests {
         var (sender, receiver) = (ConfirmationWatch(), ConfirmationWatch())
         var second = 0
         var due: [(at: Int, sent: WallTime, domain: UInt64)] = []
-        var wasSilent = false
+        var recordSilence = false
 
         var now: Now {
             Now(
@@ -35,7 +35,7 @@ struct ConfirmationWatchTests {
                 guard let state = receiver.review(at: now) ?? sender.review(at: now) else { continue }
                 sender.adopt(state.encoded, at: now.instant)
                 receiver.adopt(state.encoded, at: now.instant)
-                wasSilent = wasSilent || state.isSilent
+                recordSilence = recordSilence || state.isSilent
             }
         }
     }
@@ -44,7 +44,7 @@ struct ConfirmationWatchTests {
     func silence() {
         var nodes = Nodes()
         nodes.run(120) { $0 < 30 && $0 % 5 == 0 ? 120 : 2 }
-        #expect(!nodes.wasSilent && nodes.sender.state.usual == .seconds(2))
+        #expect(!nodes.recordSilence && nodes.sender.state.usual == .seconds(2))
         let first = nodes.now.wall + .seconds(1)
         nodes.run(30) { _ in nil }
         #expect(nodes.sender.state.isSilent && nodes.sender.state.silence?.contains(first) == true)
@@ -103,13 +103,13 @@ struct ConfirmationWatchTests {
             nodes.run(300) { _ in delay }
             nodes.run(1000, sends: false) { _ in nil }
         }
-        #expect(!nodes.wasSilent && nodes.sender.state.usual != nil)
+        #expect(!nodes.recordSilence && nodes.sender.state.usual != nil)
     }
 
     @Test("an upstream that confirms only some mail is never silent")
     func rareConfirmations() {
         var nodes = Nodes()
         nodes.run(2000) { $0 % 50 < 5 ? 2 : nil }
-        #expect(!nodes.wasSilent)
+        #expect(!nodes.recordSilence)
     }
 }

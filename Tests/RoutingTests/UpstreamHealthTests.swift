@@ -97,9 +97,9 @@ struct UpstreamHealthTests {
     }
 
     @Test("one that wants no more connections is left alone for a while, and asked again")
-    func refusedMore() {
+    func recordRefusalOfMore() {
         var health = UpstreamHealth(maximumConnections: 20)
-        health.refusedMore(than: 3, at: now)
+        health.recordRefusalOfMore(than: 3, at: now)
         #expect(health.isUsable)
         #expect(health.allowedConnections == 3)
         #expect(health.mayOpen(at: now + .seconds(4)) == false)
@@ -184,7 +184,7 @@ struct UpstreamHealthTests {
         _ = health.connected(at: now)
         _ = health.answered(at: now)
         #expect(health.factor(at: now) == 1, "one outage is no habit")
-        for _ in 0..<10 { health.refusedMore(than: 1, at: now) }
+        for _ in 0..<10 { health.recordRefusalOfMore(than: 1, at: now) }
         let rate = health.averages.failureRate(at: now)
         #expect(rate > 0.7 && abs(health.factor(at: now) - (1 - rate)) < 1e-9)
         #expect(health.factor(at: now + .minutes(5)) == 1, "and is forgotten")

@@ -16,7 +16,7 @@ struct ReplyTests {
             "534 too weak", "538 encryption required",
         ])
     func rights(line: String) {
-        #expect(Self.reply(line).speaksOfUpstream(at: .mail))
+        #expect(Self.reply(line).concernsUpstream(at: .mail))
     }
 
     @Test(
@@ -28,13 +28,13 @@ struct ReplyTests {
             ("550 5.7.0 policy", .finalDot), ("451 relay", .data),
         ])
     func message(line: String, stage: Stage) {
-        #expect(!Self.reply(line).speaksOfUpstream(at: stage))
+        #expect(!Self.reply(line).concernsUpstream(at: stage))
     }
 
     @Test("any refusal before MAIL speaks of the upstream", arguments: [Stage.connect, .greeting, .ehlo, .startTLS])
     func beforeMail(stage: Stage) {
-        #expect(Self.reply("554 5.7.1 blocked").speaksOfUpstream(at: stage))
-        #expect(Self.reply("421 busy").speaksOfUpstream(at: stage))
+        #expect(Self.reply("554 5.7.1 blocked").concernsUpstream(at: stage))
+        #expect(Self.reply("421 busy").concernsUpstream(at: stage))
     }
 
     @Test(

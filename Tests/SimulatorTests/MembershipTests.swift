@@ -103,7 +103,8 @@ struct MembershipTests {
             simulation.run(for: .seconds(6))
             #expect(simulation.clusterStatus()?.copies.mayFail == mayFail)
         }
-        let advice = try #require(simulation.clusterStatus()?.allProblems.first { $0.kind == .journalOwnerless }?.you)
+        let advice = try #require(
+            simulation.clusterStatus()?.allProblems.first { $0.kind == .journalOwnerless }?.remedy)
         simulation.write(record: "drain/\(advice.suffix(1))", nil, at: simulation.machines[0])
         simulation.run(for: .seconds(2))
         #expect(advice.contains("baton resume") && simulation.owner(of: id) != nil)

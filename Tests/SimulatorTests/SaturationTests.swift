@@ -42,8 +42,8 @@ struct SaturationTests {
             $0[0].rates = [Rate(rate, .messages, per: .seconds(1))]
         }
         let problem = try #require(saturation(in: simulation, nodes: nodes))
-        #expect(problem.severity == .degraded && problem.you.hasPrefix("raise maximumConnections of up1"))
-        #expect(problem.you.contains("messages/s") == (rate < 10))
+        #expect(problem.severity == .degraded && problem.remedy.hasPrefix("raise maximumConnections of up1"))
+        #expect(problem.remedy.contains("messages/s") == (rate < 10))
     }
 
     @Test("the advice does not hurry a warm-up")
@@ -54,7 +54,7 @@ struct SaturationTests {
                 from: Rate(200, .messages, per: .days(1)), to: Rate(9000, .messages, per: .days(1)), over: .days(30))
         }
         let problem = try #require(saturation(in: simulation, nodes: 1))
-        #expect(problem.you.hasPrefix("raise maximumConnections of up1") && !problem.you.contains("warm-up"))
+        #expect(problem.remedy.hasPrefix("raise maximumConnections of up1") && !problem.remedy.contains("warm-up"))
     }
 
     @Test("the provider's own connection limit is named", arguments: [1, 3])

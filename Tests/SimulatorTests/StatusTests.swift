@@ -21,7 +21,7 @@ struct StatusTests {
         simulation.run(for: .seconds(10))
         let problems = try #require(simulation.clusterStatus()).problems.filter(\.isDegraded)
         #expect(problems.map(\.name) == ["no-majority"])
-        #expect(problems.first?.you.contains("systemctl start") == !isCutOff)
+        #expect(problems.first?.remedy.contains("systemctl start") == !isCutOff)
     }
 
     @Test("no node may fail if only one is in service", arguments: [["b"], ["b", "c"]])

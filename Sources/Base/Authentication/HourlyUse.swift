@@ -21,7 +21,7 @@ package struct HourlyUse: Sendable {
         package var isEmpty: Bool { messages == nil && recipients == nil }
     }
 
-    package enum Taken: Hashable, Sendable {
+    package enum Reservation: Hashable, Sendable {
         case granted
         /// The limit is reached, and the requested amount will be free after this time.
         case wait(Duration)
@@ -42,13 +42,13 @@ package struct HourlyUse: Sendable {
     private struct Entry: Sendable {
         /// The clock hour that `present` counts, in hours since 1970.
         var hour: Int64
-        var present = Count()
+        var current = Count()
         var past = Count()
 
         mutating func turn(to now: Int64) {
             guard now != hour else { return }
-            past = now == hour + 1 ? present : Count()
-            present = Count()
+            past = now == hour + 1 ? current : Count()
+            current = Count()
             hour = now
         }
     }
@@ -74,12 +74,12 @@ package struct HourlyUse: Sendable {
     /// Adds the messages and their total of recipients to the user's count, if the limits allow all of them.
     package mutating func reserve(
         _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
-    ) -> Taken {
+    ) -> Reservation {
         let taken = ask(user, messages: messages, recipients: recipients, limits, at: now)
         if taken == .granted {
             entries[user, default: Entry(hour: now.hour)].turn(to: now.hour)
-            entries[user]?.present.messages += messages
-            entries[user]?.present.recipients += recipients
+            entries[user]?.current.messages += messages
+            entries[user]?.current.recipients += recipients
         }
         return taken
     }
@@ -87,12 +87,12 @@ package struct HourlyUse: Sendable {
     /// Like `reserve`, but only checks the limits against this node's counts, and adds nothing to them.
     package func ask(
         _ user: String, messages: Int = 1, recipients: Int, _ limits: Limits, at now: WallTime
-    ) -> Taken {
+    ) -> Reservation {
         var entry = entries[user] ?? Entry(hour: now.hour)
         entry.turn(to: now.hour)
         let waits = [
-            HourlyUse.wait(messages, limits.messages, entry.present.messages, entry.past.messages, at: now),
-            HourlyUse.wait(recipients, limits.recipients, entry.present.recipients, entry.past.recipients, at: now),
+            HourlyUse.wait(messages, limits.messages, entry.current.messages, entry.past.messages, at: now),
+            HourlyUse.wait(recipients, limits.recipients, entry.current.recipients, entry.past.recipients, at: now),
         ]
         guard let longest = waits.max(), longest > .zero else { return .granted }
         return longest > .hours(2) ? .never : .wait(longest)
@@ -100,26 +100,26 @@ package struct HourlyUse: Sendable {
 
     /// The time until `present + past × overlap + amount` is within the limit, where overlap is the fraction of the
     /// previous hour that lies within the last 60 minutes.
-    private static func wait(_ amount: Int, _ limit: Int?, _ present: Int, _ past: Int, at now: WallTime) -> Duration {
+    private static func wait(_ amount: Int, _ limit: Int?, _ current: Int, _ past: Int, at now: WallTime) -> Duration {
         guard let limit else { return .zero }
         guard amount <= limit else { return .days(1) }
         let gone = Double(now.milliseconds - now.hour * hour) / Double(hour)
         let free = Double(limit - amount)
-        if Double(present) + Double(past) * (1 - gone) <= free { return .zero }
-        let at = Double(present) <= free ? 1 - (free - Double(present)) / Double(past) : 2 - free / Double(present)
+        if Double(current) + Double(past) * (1 - gone) <= free { return .zero }
+        let at = Double(current) <= free ? 1 - (free - Double(current)) / Double(past) : 2 - free / Double(current)
         return max(.seconds(1), .milliseconds(Int64(((at - gone) * Double(hour)).rounded())))
     }
 
     // MARK: Between nodes
 
     /// Encodes the known counts as the value of the gossip record.
-    package mutating func told(at now: WallTime) -> [UInt8] {
+    package mutating func publish(at now: WallTime) -> [UInt8] {
         entries = entries.filter { now.hour - $0.value.hour <= 1 }
         // Select the busiest users by a rising threshold, because sorting very many would stall the event loop.
         var busiest = entries
         var floor = 1
         while busiest.count > HourlyUse.maximumPublishedUsers {
-            busiest = busiest.filter { $0.value.present.messages + $0.value.past.messages > floor }
+            busiest = busiest.filter { $0.value.current.messages + $0.value.past.messages > floor }
             floor *= 2
         }
         var writer = ByteWriter()
@@ -127,7 +127,7 @@ package struct HourlyUse: Sendable {
             guard writer.bytes.count + user.utf8.count + 48 < HourlyUse.maximumBytes else { break }
             writer.writeString(user)
             writer.writeVariable(UInt64(max(0, entry.hour)))
-            for count in [entry.present, entry.past] {
+            for count in [entry.current, entry.past] {
                 writer.writeVariable(UInt64(count.messages))
                 writer.writeVariable(UInt64(count.recipients))
             }
@@ -146,7 +146,7 @@ package struct HourlyUse: Sendable {
             theirs.turn(to: now.hour)
             var mine = entries[user] ?? Entry(hour: now.hour)
             mine.turn(to: now.hour)
-            mine.present.raise(to: theirs.present)
+            mine.current.raise(to: theirs.current)
             mine.past.raise(to: theirs.past)
             entries[user] = mine
         }
@@ -155,7 +155,7 @@ package struct HourlyUse: Sendable {
     private static func entry(_ reader: inout ByteReader) throws(MalformedBytes) -> (user: String, Entry) {
         let user = try reader.readText()
         let hour = Int64(clamping: try reader.readVariable())
-        return (user, Entry(hour: hour, present: try count(&reader), past: try count(&reader)))
+        return (user, Entry(hour: hour, current: try count(&reader), past: try count(&reader)))
     }
 
     private static func count(_ reader: inout ByteReader) throws(MalformedBytes) -> Count {

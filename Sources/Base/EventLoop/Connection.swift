@@ -48,12 +48,12 @@ package final class Connection {
     package var whenPeerEnds: (() -> Void)? {
         didSet { if peerFinished { notifyPeerEnded() } }
     }
-    /// Called when input arrives, and should read it with `receivePresent`. This takes two task switches fewer than resuming a
+    /// Called when input arrives, and should read it with `receiveAvailable`. This takes two task switches fewer than resuming a
     /// waiting task.
     package var whenReadable: (() -> Void)?
     /// Whether cancelling a waiting task closes the connection. Turning it off saves a cancellation handler for each
     /// wait.
-    package var heedsCancellation = true
+    package var honoursCancellation = true
     /// Checked with the current time before each write to the socket, until the queued output has been sent. If it returns false,
     /// the output is discarded and the connection ends.
     package var sendCondition: ((Instant) -> Bool)?

@@ -93,7 +93,7 @@ extension Connection {
 
     /// Suspends the task until the socket is ready, the deadline passes or the connection closes.
     func suspend(to wait: Wait) async -> Wake {
-        guard heedsCancellation else { return await withUnsafeContinuation { begin(wait, $0) } }
+        guard honoursCancellation else { return await withUnsafeContinuation { begin(wait, $0) } }
         let (loop, token) = (loop, token)
         return await withTaskCancellationHandler {
             await withUnsafeContinuation { begin(wait, $0) }

@@ -4,7 +4,7 @@ package import Primitives
 extension Connection {
     /// Appends the data that has already arrived to `input`. After `wouldBlock`, `whenReadable` is called when there is
     /// more. Queued output is sent at the end of the turn.
-    package func receivePresent() -> Step {
+    package func receiveAvailable() -> Step {
         if let closedBecause { return .failed(closedBecause) }
         guard input.count < Connection.inputLimit else { return .failed(.inputLimit) }
         if hasUsedTurnBudget {
@@ -22,7 +22,7 @@ extension Connection {
 
     /// Waits until the connection is closed or the deadline passes. For callers that read with `whenReadable`.
     package func untilClosed(orAt deadline: Instant) async {
-        precondition(reader == nil && !heedsCancellation, "only one task waits, and is never cancelled")
+        precondition(reader == nil && !honoursCancellation, "only one task waits, and is never cancelled")
         readDeadline = deadline
         scheduleCheck(at: deadline)
         _ = await withUnsafeContinuation { continuation in

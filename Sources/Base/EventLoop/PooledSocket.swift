@@ -47,7 +47,7 @@ final class PooledSocket: @unchecked Sendable {
             let connection = try Connection(borrowing: raw, peer: peer, on: loop)
             // Try the socket at once instead of waiting for epoll. If it is not ready, that wastes only one system call.
             (connection.readable, connection.writable) = (true, true)
-            connection.heedsCancellation = false
+            connection.honoursCancellation = false
             connection.whenPeerEnds = { [unowned self] in report { $0.peerEnded() } }
             connection.whenConditionFails = { [unowned self] in requestPermit() }
             self.connection = connection
@@ -71,7 +71,7 @@ final class PooledSocket: @unchecked Sendable {
 
     private func receive() {
         guard let connection else { return }
-        let step = connection.receivePresent()
+        let step = connection.receiveAvailable()
         if case .wouldBlock = step { return }
         connection.whenReadable = nil
         let input = Input(step, from: connection)

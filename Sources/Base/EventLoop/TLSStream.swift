@@ -113,7 +113,7 @@ package final class TLSStream {
     }
 
     /// Records that the socket is readable or writable. The stream reads or writes the socket only after such a notification.
-    package func note(hasInput: Bool = false, hasRoom: Bool = false) {
+    package func record(hasInput: Bool = false, hasRoom: Bool = false) {
         if hasInput { wire.pointee.readable = 1 }
         if hasRoom { wire.pointee.writable = 1 }
     }

@@ -53,7 +53,7 @@ package struct ReportedEvent: Hashable, Sendable {
         var words = Array(reply.utf8.characterSafePrefix(ReportedEvent.textLimit))[...]
         if words.prefix(5).map(lower) == Array("smtp;".utf8) { words = words.dropFirst(5) }
         enhanced = EnhancedCode(leading: Array(status.utf8))
-        if let spoken = SpokenReply(words) {
+        if let spoken = QuotedReply(words) {
             code = spoken.code
             enhanced = spoken.enhanced ?? enhanced
             words = spoken.text[...]

@@ -159,7 +159,7 @@ package struct SentIndex: Sendable {
 }
 
 /// Recently recorded events, for detecting duplicates that the history may not show yet. Beyond `limit`, the oldest are dropped.
-package struct HeardEvents: Sendable {
+package struct SeenEvents: Sendable {
     /// Events are remembered for as long as an envelope tag is valid, because a duplicate report can arrive until then.
     package static let lifetime = EnvelopeTags.lifetime
     package static let limit = 1_000_000
@@ -168,15 +168,15 @@ package struct HeardEvents: Sendable {
     private var heard: Set<Int> = []
     private var order = Deque<(hash: Int, at: WallTime)>()
 
-    package init(limit: Int = HeardEvents.limit) { self.limit = limit }
+    package init(limit: Int = SeenEvents.limit) { self.limit = limit }
 
     /// Whether an event with the same id, or with the same message, recipient, upstream and kind, was already recorded.
     package func knows(_ record: FeedbackRecord) -> Bool {
-        HeardEvents.hashes(record).contains { heard.contains($0) }
+        SeenEvents.hashes(record).contains { heard.contains($0) }
     }
 
     package mutating func add(_ record: FeedbackRecord) {
-        for hash in HeardEvents.hashes(record) where heard.insert(hash).inserted { order.append((hash, record.heard)) }
+        for hash in SeenEvents.hashes(record) where heard.insert(hash).inserted { order.append((hash, record.heard)) }
         while let oldest = order.first, order.count > limit || record.heard - oldest.at > Self.lifetime {
             _ = order.popFirst()
             heard.remove(oldest.hash)
@@ -185,7 +185,7 @@ package struct HeardEvents: Sendable {
 
     /// Forgets an event whose record could not be written, so that a retry is not taken for a duplicate.
     package mutating func remove(_ record: FeedbackRecord) {
-        for hash in HeardEvents.hashes(record) { heard.remove(hash) }
+        for hash in SeenEvents.hashes(record) { heard.remove(hash) }
     }
 
     private static func hashes(_ record: FeedbackRecord) -> [Int] {

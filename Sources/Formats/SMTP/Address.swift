@@ -7,19 +7,19 @@ package struct Address: Hashable, Sendable, CustomStringConvertible {
     /// UTF-8. The case of the domain is preserved.
     package let bytes: [UInt8]
     // The storage for `at`. It has only 32 bits to save memory, because a long queue holds a million addresses.
-    private let atPlace: UInt32
+    private let atSignIndex: UInt32
     /// The index of the `@` before the domain; `bytes.count` for a bare `postmaster`.
-    package var at: Int { Int(atPlace) }
+    package var at: Int { Int(atSignIndex) }
 
     /// Creates an address without validation, for bytes that were parsed before, as in a journal. The domain follows the last `@`.
     package init(parsed bytes: [UInt8]) {
         self.bytes = bytes
-        atPlace = UInt32(bytes.lastIndex(of: 0x40) ?? bytes.count)
+        atSignIndex = UInt32(bytes.lastIndex(of: 0x40) ?? bytes.count)
     }
 
     init(_ found: PathScanner.Mailbox, in line: UnsafeRawBufferPointer) {
         bytes = Array(copying: line[found.range])
-        atPlace = UInt32(found.at - found.range.lowerBound)
+        atSignIndex = UInt32(found.at - found.range.lowerBound)
     }
 
     /// 'The reserved mailbox name "postmaster" may be used without domain qualification' (RFC 5321 §4.1.1.3).

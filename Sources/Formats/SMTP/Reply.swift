@@ -107,7 +107,7 @@ extension Reply {
     /// Whether a rejection concerns the upstream or our access to it, rather than the message or its recipients. That
     /// is true of every rejection before MAIL, and of later ones that demand a login or TLS (530, 534, 535, 538: RFC
     /// 4954 §6, RFC 3207 §4).
-    package func speaksOfUpstream(at stage: Stage) -> Bool {
+    package func concernsUpstream(at stage: Stage) -> Bool {
         stage.isBeforeMail ? !isSuccess : [530, 534, 535, 538].contains(code)
     }
 

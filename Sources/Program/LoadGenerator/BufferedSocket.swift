@@ -36,7 +36,7 @@ class BufferedSocket: WatchedDescriptor {
     func handleDisconnect(_ why: String) {}
 
     final override func handleReadable() {
-        tls?.note(hasInput: true)
+        tls?.record(hasInput: true)
         if isInHandshake { return continueHandshake() }
         // A closed or failed connection is detected by this read.
         let count: Int
@@ -84,7 +84,7 @@ class BufferedSocket: WatchedDescriptor {
             return end(error.description)
         }
         isInHandshake = true
-        tls?.note(hasRoom: true)
+        tls?.record(hasRoom: true)
         continueHandshake()
     }
 
@@ -101,7 +101,7 @@ class BufferedSocket: WatchedDescriptor {
 
     override func handleWritable() {
         if isClosed { return }
-        tls?.note(hasRoom: true)
+        tls?.record(hasRoom: true)
         if isInHandshake { return continueHandshake() }
         if output.isEmpty {
             watchOutput(false)

@@ -16,17 +16,17 @@ package struct ClusterNode: Sendable {
     /// Every (node, disk id) that this node has met. The host persists the set.
     package internal(set) var acquainted: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, by node name. New journals use only these disks.
-    private(set) var presentDisks: [String: ReplicaID] = [:]
+    private(set) var currentDisks: [String: ReplicaID] = [:]
 
     var burials: [JournalID: Burial] = [:]
     var recentlyBuried = RecentlyBuried()
     var watches: [ReplicaID: ProcessWatch] = [:]
     /// For each peer, the epoch that each journal had promised to that peer when the test connection to the peer began.
-    var promisedAtKnock: [ReplicaID: [JournalID: UInt64]] = [:]
+    var promisedAtPortProbe: [ReplicaID: [JournalID: UInt64]] = [:]
     var incarnations: [ReplicaID: UInt64] = [:]
     /// Nil until the stored progress is recovered.
     var reverts: RevertWatch?
-    var nextPulse: Instant
+    var nextHeartbeat: Instant
     /// The last tick that checked the timers of all journals (`sweepInterval`).
     package internal(set) var sweptAt: Instant
     /// The journals with frames appended since the last flush.
@@ -37,7 +37,7 @@ package struct ClusterNode: Sendable {
     package init(settings: ClusterSettings, at now: Instant) {
         self.settings = settings
         gossip = Gossip(me: settings.me, incarnation: settings.incarnation, at: now)
-        nextPulse = now
+        nextHeartbeat = now
         sweptAt = now
     }
 
@@ -62,12 +62,12 @@ package struct ClusterNode: Sendable {
     /// Records a peer's disk. Returns true if the disk was unknown.
     @discardableResult
     mutating func meet(_ disk: ReplicaID) -> Bool {
-        if disk.node != me.node { presentDisks[disk.node] = disk }
+        if disk.node != me.node { currentDisks[disk.node] = disk }
         return acquainted.insert(disk).inserted
     }
 
     /// The most recently seen disk of each other node.
-    package var otherNodes: [ReplicaID] { presentDisks.values.sorted() }
+    package var otherNodes: [ReplicaID] { currentDisks.values.sorted() }
 
     // MARK: Queries and direct commands
 
@@ -116,7 +116,7 @@ package struct ClusterNode: Sendable {
     package mutating func forget(_ disk: ReplicaID, at now: Instant) -> [ClusterEffect] {
         var turn = ClusterTurn(now: now, settings: settings)
         acquainted.remove(disk)
-        if presentDisks[disk.node] == disk { presentDisks[disk.node] = nil }
+        if currentDisks[disk.node] == disk { currentDisks[disk.node] = nil }
         gossip.forget(disk)
         watches[disk] = nil
         reverts?.progress.peers[disk] = nil
@@ -152,7 +152,7 @@ package struct ClusterNode: Sendable {
             guard sender != me, incarnation >= incarnations[sender] ?? 0 else { break }
             // While this disk is stalled, drop messages that need it, or their disk requests would pile up in memory.
             if !settings.disks.stalled.isEmpty, settings.disks.stalled.contains(me), message.needsDisk { break }
-            noteContact(at: now)
+            recordContact(at: now)
             if waitEnd(at: now) != nil, mayDestroyCopy(message) { break }
             received(message, from: sender, incarnation: incarnation, &turn)
         case .progressStored: progressStored(at: now)
@@ -173,7 +173,7 @@ package struct ClusterNode: Sendable {
         case .healRate(let rate): settings.healRate = max(1, rate)
         case .failover(let lease, let isFast):
             settings.change(lease: lease)
-            nextPulse = min(nextPulse, now + settings.pulseInterval)
+            nextHeartbeat = min(nextHeartbeat, now + settings.heartbeatInterval)
             settings.isFastFailover = isFast
         case .giveUp(let journal, let disks): journals[journal]?.abandonedDisks = disks
         case .release(let journal): journals[journal]?.release(&turn)
@@ -183,7 +183,7 @@ package struct ClusterNode: Sendable {
         case .versionActive: break
         case .tick: tick(&turn)
         }
-        if !turn.uncheckedVotes.isEmpty { noteVotes(in: turn.uncheckedVotes) }
+        if !turn.uncheckedVotes.isEmpty { recordVotes(in: turn.uncheckedVotes) }
         return merged(turn.effects)
     }
 

@@ -65,7 +65,7 @@ extension ClusterNode {
         // List every other node, because one may have received a copy without ever becoming a replica.
         let everyone = replica.copy.everyReplica.union(replica.replicas).union(disks).union(otherNodes)
         let tombstone = Tombstone(journal: journal, disks: everyone, me: me)
-        let mark = replica.entomb(tombstone, &turn)
+        let mark = replica.writeTombstone(tombstone, &turn)
         burials[journal] = Burial(tombstone: tombstone, mark: mark, askers: asker.map { [$0] } ?? [])
         lateOutcomes.drop(journal)
     }

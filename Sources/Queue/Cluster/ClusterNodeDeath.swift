@@ -8,8 +8,8 @@ extension ClusterNode {
         let isNew = incarnation > incarnations.updateValue(incarnation, forKey: peer) ?? 0
         if meet(peer) { turn.ask(.met(peer)) }
         gossip.greeted(peer)
-        noteContact(at: turn.now)
-        if reverts?.unheard.contains(peer.node) == true { nextPulse = turn.now }
+        recordContact(at: turn.now)
+        if reverts?.unheard.contains(peer.node) == true { nextHeartbeat = turn.now }
         let verdict = watches[peer, default: ProcessWatch()].greeted(incarnation: incarnation)
         act(on: verdict, about: peer, &turn)
         guard isNew else { return }
@@ -31,7 +31,7 @@ extension ClusterNode {
         case .nothing: break
         case .knock:
             // Record the current promises to the peer: if the test connection is refused, only these end, not later ones.
-            promisedAtKnock[peer] = journals.keys.reduce(into: [:]) { promised, journal in
+            promisedAtPortProbe[peer] = journals.keys.reduce(into: [:]) { promised, journal in
                 if let promise = journals[journal]?.promise, promise.owner == peer { promised[journal] = promise.epoch }
             }
             turn.ask(.knock(peer))
@@ -39,7 +39,7 @@ extension ClusterNode {
             guard settings.isFastFailover else { return }
             if !byGreeting { gossip.died(peer) }
             turn.effects.append(.died(peer))
-            let promised = promisedAtKnock.removeValue(forKey: peer) ?? [:]
+            let promised = promisedAtPortProbe.removeValue(forKey: peer) ?? [:]
             for journal in journals.keys {
                 if byGreeting {
                     journals[journal]?.died(peer, incarnation: incarnation, epoch: nil, &turn)

@@ -6,8 +6,8 @@ extension ClusterNode {
         _ message: Message, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
         switch message {
-        case .pulse(let pulse): handlePulse(pulse, from: sender, incarnation: incarnation, &turn)
-        case .pulseReply(let reply): handlePulseReply(reply, from: sender, incarnation: incarnation, &turn)
+        case .pulse(let pulse): handleHeartbeat(pulse, from: sender, incarnation: incarnation, &turn)
+        case .pulseReply(let reply): handleHeartbeatReply(reply, from: sender, incarnation: incarnation, &turn)
         case .append(let append):
             guard acceptsFrames(append.journal, sender, &turn) else { return }
             ensureReplica(append.journal, &turn)
@@ -42,7 +42,7 @@ extension ClusterNode {
             }
         case .ask(let ask): turn.effects.append(.asked(sender, ask))
         case .answer(let answer): turn.effects.append(.answered(sender, answer))
-        case .maybeTaken, .taken, .findKey, .unknownKey, .recordsDigest, .recordsDelta, .store, .notHere: break
+        case .possibleAccepts, .taken, .findKey, .unknownKey, .recordsDigest, .recordsDelta, .store, .notHere: break
         }
     }
 

@@ -60,14 +60,14 @@ extension ClusterNode {
 
     private mutating func beginWait(at now: Instant) {
         guard !settings.has(.noWitnessWait) else { return }
-        let (nodes, end) = (Set(presentDisks.keys), now + min(settings.lease, .seconds(2)))
+        let (nodes, end) = (Set(currentDisks.keys), now + min(settings.lease, .seconds(2)))
         reverts?.unheard = nodes
         reverts?.wait = now..<end
-        nextPulse = now
+        nextHeartbeat = now
     }
 
     /// Call this before any peer event. After a lease without contact a disk may have been reverted, so it awaits reports again.
-    mutating func noteContact(at now: Instant) {
+    mutating func recordContact(at now: Instant) {
         guard let last = reverts?.lastContact else { return }
         reverts?.lastContact = now
         if now - last > settings.lease { beginWait(at: now) }
@@ -113,9 +113,9 @@ extension ClusterNode {
         if isConfirmedByAll { reverts?.progress.uncheckedVotes = [] }
     }
 
-    private var isConfirmedByAll: Bool { reverts?.confirmed.isSuperset(of: presentDisks.keys) ?? true }
+    private var isConfirmedByAll: Bool { reverts?.confirmed.isSuperset(of: currentDisks.keys) ?? true }
 
-    mutating func noteVotes(in voted: [JournalID]) {
+    mutating func recordVotes(in voted: [JournalID]) {
         guard !isConfirmedByAll, let lost = reverts?.progress.lost, let count = reverts?.progress.uncheckedVotes.count
         else {
             return
@@ -160,7 +160,7 @@ extension ClusterNode {
         let candidates = unknown.filter(mayHaveLost)
         reverts?.unknownTo[peer.node] = Set(candidates)
         for journal in candidates
-        where presentDisks.keys.allSatisfy({ reverts?.unknownTo[$0]?.contains(journal) == true }) {
+        where currentDisks.keys.allSatisfy({ reverts?.unknownTo[$0]?.contains(journal) == true }) {
             guard journals[journal]?.isOutdated == true else { continue }
             journals[journal]?.markObsolete(rescuing: true, &turn)
             buryIfRetired(journal, &turn)
@@ -170,7 +170,7 @@ extension ClusterNode {
     // MARK: Storing
 
     mutating func storeProgressIfDue(_ turn: inout ClusterTurn) {
-        guard var watch = reverts, !presentDisks.isEmpty, watch.storingSince == nil, turn.now >= watch.nextStore else {
+        guard var watch = reverts, !currentDisks.isEmpty, watch.storingSince == nil, turn.now >= watch.nextStore else {
             return
         }
         if watch.hasWritten { watch.progress.runs[watch.progress.runs.count - 1].step += 1 }

@@ -8,7 +8,7 @@ extension ClusterNode {
             let verdict = watches[peer]?.tick(at: turn.now) ?? .nothing
             act(on: verdict, about: peer, &turn)
         }
-        if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextPulse) { return }
+        if let sweepInterval, turn.now < min(sweptAt + sweepInterval, nextHeartbeat) { return }
         sweptAt = turn.now
         var waiting: [(due: Instant, journal: JournalID)] = []
         // Check the leases before the heartbeat is sent, so that an owner whose lease has expired does not renew it.
@@ -24,14 +24,14 @@ extension ClusterNode {
             let room = ClusterNode.maximumClaims - journals.keys.count { journals[$0]?.isClaiming == true }
             for (_, journal) in waiting.sorted(by: <).prefix(max(0, room)) { startClaim(journal, &turn) }
         }
-        if turn.now >= nextPulse { pulse(&turn) }
+        if turn.now >= nextHeartbeat { pulse(&turn) }
     }
 
     private static let maximumClaims = 512
 
     private mutating func startClaim(_ journal: JournalID, _ turn: inout ClusterTurn) {
         let present = otherNodes
-        journals[journal]?.presentNodes = present
+        journals[journal]?.currentNodes = present
         let isReverted = mayHaveLost(journal)
         journals[journal]?.isReverted = isReverted
         journals[journal]?.startClaim(&turn)
@@ -39,13 +39,13 @@ extension ClusterNode {
 
     /// With many journals, their timers are checked at this interval instead of in every turn. That can delay a claim or a resend,
     /// but is safe for leases: a delivery checks the lease again before it sends the final dot of DATA.
-    private var sweepInterval: Duration? { hasManyJournals ? settings.pulseInterval / 2 : nil }
+    private var sweepInterval: Duration? { hasManyJournals ? settings.heartbeatInterval / 2 : nil }
 
     package var hasManyJournals: Bool { journals.keys.count > 128 }
 
     /// When `tick` must next be called. It runs in every turn; `mutating` avoids copying the replicas.
     package mutating func deadline(at now: Instant) -> Instant {
-        var next = nextPulse
+        var next = nextHeartbeat
         let settings = settings
         for watch in watches.values { if let deadline = watch.deadline { next = min(next, deadline) } }
         if let sweepInterval { return min(next, sweptAt + sweepInterval) }
@@ -59,7 +59,7 @@ extension ClusterNode {
     // MARK: Heartbeats
 
     private mutating func pulse(_ turn: inout ClusterTurn) {
-        nextPulse = turn.now + settings.pulseInterval
+        nextHeartbeat = turn.now + settings.heartbeatInterval
         gossip.beat(at: turn.now)
         let digest = gossip.digest()
         var renewals: [ReplicaID: [JournalEpoch]] = [:]
@@ -75,7 +75,9 @@ extension ClusterNode {
         storeProgressIfDue(&turn)
     }
 
-    mutating func handlePulse(_ pulse: Pulse, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn) {
+    mutating func handleHeartbeat(
+        _ pulse: Pulse, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
+    ) {
         var reply = PulseReply(
             sentAt: pulse.sentAt, digest: gossip.digest(), deltas: gossip.deltas(for: pulse.digest), renewed: [],
             lost: [], progress: progressReport(for: sender, answering: pulse))
@@ -95,7 +97,7 @@ extension ClusterNode {
         turn.send(.pulseReply(reply), to: sender)
     }
 
-    mutating func handlePulseReply(
+    mutating func handleHeartbeatReply(
         _ reply: PulseReply, from sender: ReplicaID, incarnation: UInt64, _ turn: inout ClusterTurn
     ) {
         handle(reply.progress, from: sender, incarnation: incarnation, &turn)
@@ -121,7 +123,7 @@ extension ClusterNode {
             !replica.copy.isEmpty || replica.opening != nil, !replica.copy.hasUnknownKinds,
             replica.replicas.contains(me)
         else { return nil }
-        replica.presentNodes = otherNodes
+        replica.currentNodes = otherNodes
         // Do not claim without a quorum: the claim would fail, and only delay the next candidate.
         guard isQuorumConnected(replica) else { return nil }
         // Give a claimant that this node supported time to finish (more if disks are slow), or the claims abort each other.
@@ -148,7 +150,7 @@ extension ClusterNode {
         let candidates = replica.replicas.filter { candidate in
             candidate == me || (candidate != owner && gossip.isAlive(candidate, within: settings.lease, at: now))
         }
-        let delay = WhoClaims.delay(of: me, among: candidates, for: replica.journal)
+        let delay = ClaimOrder.delay(of: me, among: candidates, for: replica.journal)
         guard let (epoch, successor) = replica.nominee, epoch == replica.promisedEpoch,
             owner == me || replica.lastRelease?.epoch == epoch, candidates.contains(successor)
         else { return delay }

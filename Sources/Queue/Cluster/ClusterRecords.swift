@@ -119,7 +119,7 @@ package struct ClusterRecords: Sendable {
     package func changes(ofKind kind: String) -> UInt64 { current.kinds[kind].map { $0.changes + clockSteps } ?? 0 }
 
     /// Invalidates caches of the records, because records that had expired by the wrong clock may be in force again.
-    package mutating func noteClockStep() { clockSteps += 1 }
+    package mutating func recordClockStep() { clockSteps += 1 }
 
     /// Whether any record of this kind exists, including removed and expired ones.
     package func has(kind: String) -> Bool { !(current.kinds[kind]?.keys.isEmpty ?? true) }
@@ -257,7 +257,7 @@ package struct ClusterRecords: Sendable {
         durable.delta(for: seen[peer] ?? RecordsDigest(heads: []))
     }
 
-    package enum Taken: Hashable, Sendable {
+    package enum MergeResult: Hashable, Sendable {
         case nothing
         /// The caller must store the file, and then send this node's digest to all peers.
         case changed
@@ -265,8 +265,8 @@ package struct ClusterRecords: Sendable {
         case wantsMore
     }
 
-    package mutating func merge(_ delta: RecordsDelta, from peer: ReplicaID) -> Taken {
-        var results: Set<RecordsTable.Taken> = []
+    package mutating func merge(_ delta: RecordsDelta, from peer: ReplicaID) -> MergeResult {
+        var results: Set<RecordsTable.MergeResult> = []
         for record in delta.records where record.version.wall <= ClusterRecords.latestWall {
             let taken = current.merge(record)
             if taken == .new { unwritten.insert(record.key) }
@@ -274,7 +274,7 @@ package struct ClusterRecords: Sendable {
         }
         let wasChanged = isChanged
         if results.contains(.new) { isChanged = true }
-        let taken: Taken = results.contains(.new) ? .changed : .nothing
+        let taken: MergeResult = results.contains(.new) ? .changed : .nothing
         // If a record did not fit, leave the version vector unchanged, so that the record is requested again later.
         guard !results.contains(.refused) else { return taken }
 

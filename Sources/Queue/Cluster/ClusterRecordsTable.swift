@@ -57,11 +57,11 @@ struct RecordsTable: Sendable {
 
     // MARK: Changing
 
-    enum Taken { case new, old, refused }
+    enum MergeResult { case new, old, refused }
 
     /// Stores a record if it is newer than the existing one and fits the budget.
     @discardableResult
-    mutating func merge(_ record: ClusterRecord) -> Taken {
+    mutating func merge(_ record: ClusterRecord) -> MergeResult {
         let old = records[record.key]
         if let old, old.version >= record.version { return .old }
         let growth = Usage(count: old == nil ? 1 : 0, bytes: record.size - (old?.size ?? 0))
@@ -145,15 +145,15 @@ struct RecordsTable: Sendable {
         var known: [ReplicaID: WallTime] = [:]
         for head in digest.heads { known[head.node] = head.through }
         var lacking: [(place: UInt32, key: String)] = []
-        func look(at record: ClusterRecord) {
+        func visit(at record: ClusterRecord) {
             guard record.version.wall > known[record.version.node] ?? RecordsDigest.nothing else { return }
             let place = RecordsDelta.place(of: record.key)
             if digest.after.map({ place > $0 }) ?? true { lacking.append((place, record.key)) }
         }
         if before.allSatisfy({ known[$0.key] ?? RecordsDigest.nothing >= $0.value }) {
-            for key in Set(recent.map(\.key)) { if let record = records[key] { look(at: record) } }
+            for key in Set(recent.map(\.key)) { if let record = records[key] { visit(at: record) } }
         } else {
-            for record in records.values { look(at: record) }
+            for record in records.values { visit(at: record) }
         }
         var delta = RecordsDelta(claims: mine.heads, after: digest.after, upTo: nil, records: [])
         var room = RecordsDelta.maximumBytes - mine.size

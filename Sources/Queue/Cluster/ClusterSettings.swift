@@ -31,7 +31,7 @@ package struct ClusterSettings: Sendable {
     }
 
     private var shortestLease: Duration { min(lease, formerLease ?? lease) }
-    package var pulseInterval: Duration { shortestLease / 8 }
+    package var heartbeatInterval: Duration { shortestLease / 8 }
     /// A claim that is not granted in this time is abandoned.
     package var claimTimeout: Duration { lease / 4 }
     /// The timeout for the stages of a claim that wait for another node's disk.
@@ -54,7 +54,7 @@ package struct ClusterSettings: Sendable {
     package static func counted(_ lease: Duration) -> Duration { lease * 9 / 10 }
 
     /// Whether mutations take effect: only in debug builds and in those for `ops/mutants`.
-    package static var canLeaveOutGuards: Bool {
+    package static var allowsMutations: Bool {
         #if DEBUG || MUTANTS
             true
         #else
@@ -63,6 +63,6 @@ package struct ClusterSettings: Sendable {
     }
 
     package func has(_ mutation: Mutation) -> Bool {
-        ClusterSettings.canLeaveOutGuards && !mutations.isEmpty && mutations.contains(mutation)
+        ClusterSettings.allowsMutations && !mutations.isEmpty && mutations.contains(mutation)
     }
 }

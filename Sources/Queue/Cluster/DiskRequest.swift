@@ -17,7 +17,7 @@ package enum DiskRequest: Sendable {
     /// Truncates the file to this length and syncs it.
     case cut(JournalID, to: UInt64, DiskMark)
     /// Syncs a tombstone, then deletes the journal's copy and promise.
-    case entomb(Tombstone, DiskMark)
+    case writeTombstone(Tombstone, DiskMark)
     case forgetTombstone(JournalID)
     /// Marks the copy as not whole, as start-up does after finding damage. Its grants then do not count towards a
     /// majority.
@@ -49,7 +49,7 @@ package enum DiskRequest: Sendable {
             .setAside(let journal), .rescue(let journal), .writeWithGaps(let journal, _, _, _),
             .compact(let journal, _, _):
             journal
-        case .entomb(let tombstone, _): tombstone.journal
+        case .writeTombstone(let tombstone, _): tombstone.journal
         case .read(let request): request.journal
         case .storeRecords, .storeProgress, .markDisk: nil
         }
@@ -57,7 +57,9 @@ package enum DiskRequest: Sendable {
 
     package var mark: DiskMark? {
         switch self {
-        case .storePromise(_, _, let mark), .write(_, _, _, let mark), .cut(_, _, let mark), .entomb(_, let mark): mark
+        case .storePromise(_, _, let mark), .write(_, _, _, let mark), .cut(_, _, let mark),
+            .writeTombstone(_, let mark):
+            mark
         case .writeWithGaps(_, _, _, let mark): mark
         default: nil
         }

@@ -21,9 +21,9 @@ package enum Message: Hashable, Sendable {
     case bury(JournalID, [ReplicaID])
     case lateOutcome(LateOutcome)
     /// Fingerprints of the last mail that the disconnected node `by` may have accepted. Its clients may resubmit it to any node.
-    case maybeTaken([Fingerprint], by: ReplicaID)
+    case possibleAccepts([Fingerprint], by: ReplicaID)
     /// Reports mail whose `accept` frames in this journal are committed, so that the receiver recognises resubmissions.
-    case taken(JournalID, [TakenMessage])
+    case taken(JournalID, [ConfirmedAccept])
     /// Looks up an idempotency key at one of its home nodes, which store it. The answer is `taken` or `unknownKey`.
     case findKey(Fingerprint)
     case unknownKey(Fingerprint)
@@ -185,7 +185,7 @@ package struct LateOutcome: Hashable, Sendable {
 }
 
 /// An accepted message: the fingerprint that identifies resubmissions of it, its id, and the time since it was accepted.
-package struct TakenMessage: Hashable, Sendable {
+package struct ConfirmedAccept: Hashable, Sendable {
     package var fingerprint: Fingerprint
     package var id: MessageID
     package var age: Duration

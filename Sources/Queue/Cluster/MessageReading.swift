@@ -12,7 +12,7 @@ extension Message {
                     sentAt: try reader.readInstant(),
                     digest: try reader.readList { reader throws(MalformedBytes) in try reader.readDigest() },
                     renewals: try reader.readList { reader throws(MalformedBytes) in try reader.readJournalEpoch() }))
-        case .pulseReply: self = .pulseReply(try reader.readPulseReply())
+        case .pulseReply: self = .pulseReply(try reader.readHeartbeatReply())
         case .append: self = .append(try reader.readAppend())
         case .durable:
             let (journal, epoch, end) = try reader.readTriple()
@@ -58,15 +58,15 @@ extension Message {
                 LateOutcome(
                     journal: journal, epoch: epoch, message: MessageID(try reader.readULID()), recipient: recipient,
                     outcome: try reader.readBytes()))
-        case .maybeTaken:
+        case .possibleAccepts:
             let accepter = try reader.readReplica()
-            self = .maybeTaken(
+            self = .possibleAccepts(
                 try reader.readList { reader throws(MalformedBytes) in try reader.readFingerprint() }, by: accepter)
         case .taken:
             self = .taken(
                 JournalID(try reader.readULID()),
                 try reader.readList { reader throws(MalformedBytes) in
-                    TakenMessage(
+                    ConfirmedAccept(
                         fingerprint: try reader.readFingerprint(), id: MessageID(try reader.readULID()),
                         age: try reader.readDuration())
                 })
@@ -142,7 +142,7 @@ extension ByteReader {
             })
     }
 
-    fileprivate mutating func readPulseReply() throws(MalformedBytes) -> PulseReply {
+    fileprivate mutating func readHeartbeatReply() throws(MalformedBytes) -> PulseReply {
         var reply = PulseReply(
             sentAt: try readInstant(),
             digest: try readList { reader throws(MalformedBytes) in try reader.readDigest() },

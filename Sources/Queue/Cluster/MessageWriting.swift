@@ -69,7 +69,7 @@ extension Message {
             writer.write(late.journal, late.epoch, UInt64(late.recipient))
             writer.write(late.message.ulid)
             writer.writeString(late.outcome)
-        case .maybeTaken(let fingerprints, let accepter):
+        case .possibleAccepts(let fingerprints, let accepter):
             writer.write(accepter)
             writer.writeList(fingerprints) { $0.write($1) }
         case .taken(let journal, let messages):

@@ -18,7 +18,7 @@ struct Ownership: Sendable {
         var movedAt: Instant
         var isReading = false
         /// The commit offset that the replica was last told.
-        var told: UInt64 = 0
+        var announcedCommit: UInt64 = 0
         /// The replica has restarted, and has not yet reported what its copy holds.
         var isUnsure = false
     }

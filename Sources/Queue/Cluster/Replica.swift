@@ -51,7 +51,7 @@ package struct Replica: Sendable {
     package internal(set) var settled: UInt64 = 0
     var abandonedDisks: Set<ReplicaID> = []
     /// The most recently seen disk of each other node, as of the start of the last claim.
-    var presentNodes: [ReplicaID]?
+    var currentNodes: [ReplicaID]?
     /// When the last `Append` arrived from an owner.
     var appendedAt = Instant(nanoseconds: .min)
     /// When this process last saw that the copy had all of an owner's frames, or became the owner itself.
@@ -116,9 +116,9 @@ package struct Replica: Sendable {
 
     /// The members whose disks have since been replaced, if they are exactly half of the set (`protocol.md`, 'Lost half').
     var lostHalf: [ReplicaID] {
-        guard abandonedDisks.isEmpty, let presentNodes, replicas.count.isMultiple(of: 2) else { return [] }
+        guard abandonedDisks.isEmpty, let currentNodes, replicas.count.isMultiple(of: 2) else { return [] }
         let lost = replicas.filter { replica in
-            presentNodes.contains { $0.node == replica.node && $0 != replica }
+            currentNodes.contains { $0.node == replica.node && $0 != replica }
         }
         return lost.count == replicas.count / 2 ? lost : []
     }
@@ -194,9 +194,9 @@ package struct Replica: Sendable {
         turn.effects.append(.unwound(journal, to: offset))
     }
 
-    mutating func entomb(_ tombstone: Tombstone, _ turn: inout ClusterTurn) -> DiskMark {
+    mutating func writeTombstone(_ tombstone: Tombstone, _ turn: inout ClusterTurn) -> DiskMark {
         let mark = nextMark()
-        turn.ask(disk: .entomb(tombstone, mark))
+        turn.ask(disk: .writeTombstone(tombstone, mark))
         return mark
     }
 

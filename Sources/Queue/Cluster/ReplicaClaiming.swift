@@ -52,7 +52,7 @@ extension Replica {
         promise = own
         promiseState = .ended(at: turn.now)
         highestSeen = max(highestSeen, claim.epoch)
-        noteVote(claim.epoch, &turn)
+        recordVote(claim.epoch, &turn)
         if turn.settings.has(.ownPromiseUnsynced) { return ownPromiseStored(claim.epoch, &turn) }
         store(own, &turn)
         afterSync(.ownPromise(epoch: claim.epoch), &turn)
@@ -170,7 +170,7 @@ extension Replica {
     /// to the set.
     private var witnesses: [ReplicaID]? {
         guard abandonedDisks.isEmpty else { return [] }
-        return presentNodes?.filter { !members.contains($0) }
+        return currentNodes?.filter { !members.contains($0) }
     }
 
     /// Probes the witnesses when every member has granted, but the members are only half of the set or have too few undamaged
@@ -310,7 +310,7 @@ extension Replica {
     /// A fraction from 0 to 1 that differs by node, journal and epoch, so that competing claimants retry at different
     /// times.
     private func jitter(_ epoch: UInt64) -> Double {
-        var random = SeededRandom(seed: WhoClaims.weight(of: me, for: journal) &+ epoch)
+        var random = SeededRandom(seed: ClaimOrder.weight(of: me, for: journal) &+ epoch)
         return random.fraction()
     }
 

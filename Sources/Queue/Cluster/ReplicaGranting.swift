@@ -63,7 +63,7 @@ extension Replica {
         ownerIncarnation = incarnation
         supportedOtherClaimAt = turn.now
         highestSeen = max(highestSeen, item.epoch)
-        noteVote(item.epoch, &turn)
+        recordVote(item.epoch, &turn)
         if turn.settings.has(.promiseUnsynced) {
             turn.send(answer, to: claimant)
             return store(granted, &turn)
@@ -72,7 +72,7 @@ extension Replica {
         afterSync(.send(claimant, answer), &turn)
     }
 
-    func noteVote(_ epoch: UInt64, _ turn: inout ClusterTurn) {
+    func recordVote(_ epoch: UInt64, _ turn: inout ClusterTurn) {
         if epoch > 1, copy.isWhole, caughtUpAt == nil { turn.uncheckedVotes.append(journal) }
     }
 

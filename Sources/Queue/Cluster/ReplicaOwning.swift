@@ -73,7 +73,7 @@ extension Replica {
                 committed: ownership.owner.committed, ownerEnd: end, bytes: ownership.unsent)
             turn.send(.append(append), to: replica)
             progress.next = end
-            progress.told = append.committed
+            progress.announcedCommit = append.committed
             ownership.peers[replica] = progress
         }
         ownership.unsent = []
@@ -280,10 +280,10 @@ extension Replica {
                 ownership.peers[replica]?.next = progress.base
                 ownership.peers[replica]?.isReading = false
             } else if ownership.owner.acknowledged(by: replica) < ownership.unsentOffset
-                || progress.told < ownership.owner.committed || progress.isUnsure
+                || progress.announcedCommit < ownership.owner.committed || progress.isUnsure
             {
                 // An empty `Append` asks for an acknowledgement and announces the commit offset.
-                ownership.peers[replica]?.told = ownership.owner.committed
+                ownership.peers[replica]?.announcedCommit = ownership.owner.committed
                 send([], [], at: progress.base, to: replica, ownership.owner, &turn)
             }
         }

@@ -66,7 +66,7 @@ enum MessageKind: UInt8, CaseIterable {
     case notHere = 18
     case recordsDigest = 19
     case recordsDelta = 20
-    case maybeTaken = 21
+    case possibleAccepts = 21
     case taken = 22
     case findKey = 23
     case unknownKey = 24
@@ -91,7 +91,7 @@ extension Message {
         case .release: .release
         case .bury: .bury
         case .lateOutcome: .lateOutcome
-        case .maybeTaken: .maybeTaken
+        case .possibleAccepts: .possibleAccepts
         case .taken: .taken
         case .findKey: .findKey
         case .unknownKey: .unknownKey
@@ -109,7 +109,7 @@ extension Message {
         case .append(let append): append.bytes.count + 128
         case .fetched(let fetched): fetched.bytes.count + 128
         case .answer(let answer): answer.what.count + 64
-        case .maybeTaken(let fingerprints, _): 17 * fingerprints.count + 128
+        case .possibleAccepts(let fingerprints, _): 17 * fingerprints.count + 128
         case .taken(_, let messages): 41 * messages.count + 128
         case .recordsDelta: RecordsDelta.maximumBytes
         default: 128

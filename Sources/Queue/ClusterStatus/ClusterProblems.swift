@@ -29,12 +29,13 @@ package struct ClusterProblems {
     }
 
     private func problem(
-        _ kind: Problem.Kind, _ severity: Problem.Severity, _ summary: String, effect: String, baton: String,
-        you: String, nodes: [String], subject: String? = nil
+        _ kind: Problem.Kind, _ severity: Problem.Severity, _ summary: String, effect: String, automaticAction: String,
+        remedy: String, nodes: [String], subject: String? = nil
     ) -> ProblemAnswer {
         ProblemAnswer(
             Problem(
-                kind, severity: severity, subject: subject, summary: summary, effect: effect, baton: baton, you: you),
+                kind, severity: severity, subject: subject, summary: summary, effect: effect,
+                automaticAction: automaticAction, remedy: remedy),
             nodes: nodes)
     }
 
@@ -48,8 +49,9 @@ package struct ClusterProblems {
             effect: status.ready
                 ? "new mail gets \(count(copies.nodes, "copy", "copies")) instead of \(copies.wanted)"
                 : "no mail is accepted (451) until this node has connected to more nodes",
-            baton: "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
-            you: status.ready
+            automaticAction:
+                "keeps trying the addresses in cluster.peers, and opens journals once enough nodes have joined",
+            remedy: status.ready
                 ? "add a host: baton setup --print invitation"
                 : "start the other nodes; if they are already running: baton doctor", nodes: [status.from])
     }
@@ -73,8 +75,9 @@ package struct ClusterProblems {
                 ? "no mail is accepted (451) or delivered here; queued mail is kept"
                 : "no mail is accepted (451) here; some queued mail still leaves, and misses the holds and "
                     + "suppressions that the other nodes add",
-            baton: "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
-            you: advice, nodes: names)
+            automaticAction:
+                "keeps its queue, keeps trying the other nodes, and resumes automatically when one returns",
+            remedy: advice, nodes: names)
     }
 
     private func nodeDown(_ node: StatusAnswer.NodeAnswer) -> ProblemAnswer {
@@ -110,8 +113,8 @@ package struct ClusterProblems {
         let moved = heirs.isEmpty ? "" : "moved \(name)'s leases to \(list(heirs, "and")); "
         return problem(
             .nodeDown, .degraded, "\(name) \(since)\(why.isEmpty ? "" : " (\(why.joined(separator: "; ")))")",
-            effect: effect, baton: "\(moved)\(name) catches up automatically when it returns",
-            you: (node.provedDead
+            effect: effect, automaticAction: "\(moved)\(name) catches up automatically when it returns",
+            remedy: (node.provedDead
                 ? "restart it: systemctl start baton (on \(name))  ·  "
                 : "check its machine and the network: baton doctor  ·  ")
                 + "if permanently lost: baton node forget \(name)",
@@ -128,8 +131,8 @@ package struct ClusterProblems {
         return problem(
             .journalOwnerless, .degraded, "\(journals.count) of \(status.journals.count) journals have no owner",
             effect: "their \(messages) messages are delayed",
-            baton: "takes them over as soon as a majority of their replicas responds, usually within seconds",
-            you: drained.map { "only drained nodes have their copies: baton resume \($0[0])" }
+            automaticAction: "takes them over as soon as a majority of their replicas responds, usually within seconds",
+            remedy: drained.map { "only drained nodes have their copies: baton resume \($0[0])" }
                 ?? "if this persists, start the nodes whose copies baton journals lists as missing  ·  "
                 + "if those disks are permanently lost: baton journal salvage", nodes: [])
     }
@@ -143,8 +146,8 @@ package struct ClusterProblems {
             .noAnswer, .warning,
             "\(list(names, "and")) \(names.count == 1 ? "is" : "are") alive but did not respond in time",
             effect: "these figures omit the journals that \(names.count == 1 ? "it owns" : "they own")",
-            baton: "still counts \(names.count == 1 ? "it" : "them") as working",
-            you: "try again; if this persists: baton doctor", nodes: names)
+            automaticAction: "still counts \(names.count == 1 ? "it" : "them") as working",
+            remedy: "try again; if this persists: baton doctor", nodes: names)
     }
 
     /// Pairs of live nodes that cannot reach each other.
@@ -159,8 +162,8 @@ package struct ClusterProblems {
         return problem(
             .partition, .warning, cuts.joined(separator: "; "),
             effect: "journals may change owner, and may commit with fewer copies",
-            baton: "stops delivering on a node that cannot renew its lease",
-            you: "check the network between these nodes: baton doctor", nodes: [])
+            automaticAction: "stops delivering on a node that cannot renew its lease",
+            remedy: "check the network between these nodes: baton doctor", nodes: [])
     }
 
     private var clock: ProblemAnswer? {
@@ -192,8 +195,8 @@ package struct ClusterProblems {
                 : "timestamps in mail, logs and traces are wrong, and retries may run early after a takeover"
         return problem(
             .clock, waiting.isEmpty ? .warning : .degraded, words.joined(separator: ", "), effect: effect,
-            baton: "does not use the wall clock for leases, so no mail is lost or sent twice",
-            you: "find the wrong clock: timedatectl (on each node)",
+            automaticAction: "does not use the wall clock for leases, so no mail is lost or sent twice",
+            remedy: "find the wrong clock: timedatectl (on each node)",
             nodes: Set((corrected + off + waiting).map(\.name)).sorted())
     }
 
@@ -215,10 +218,10 @@ package struct ClusterProblems {
                     + "they \(lostThem)" : "\(count(journals.count, "journal")) \(lostThem)",
             effect:
                 "\(count(messages, "message")) in them \(messages == 1 ? "has" : "have") \(count(fewest, "copy", "copies"))",
-            baton: canHeal
+            automaticAction: canHeal
                 ? "rebuilds the lost copies"
                 : "rebuilds the lost copies once \(status.copies.wanted) nodes are available",
-            you: "before stopping another node: baton wait --for can-lose-one", nodes: lost)
+            remedy: "before stopping another node: baton wait --for can-lose-one", nodes: lost)
     }
 
     private var singleCopies: ProblemAnswer? {
@@ -229,10 +232,10 @@ package struct ClusterProblems {
             .singleCopy, .warning,
             "\(count(journals.count, "journal")) with a single copy",
             effect: "\(count(messages, "message")) would be lost with that disk",
-            baton: status.version?.active ?? 1 >= 4
+            automaticAction: status.version?.active ?? 1 >= 4
                 ? "copies them to the other nodes"
                 : "fully replicates new mail, and retires the old journals as their messages leave the queue",
-            you: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
+            remedy: "list them: baton journals --lacking", nodes: Set(journals.compactMap(\.owner)).sorted())
     }
 
     /// Reports that no node may fail although all are alive. If one is down, `node-down` is reported instead.
@@ -242,8 +245,8 @@ package struct ClusterProblems {
         if let reason = copies.limitedBy {
             return problem(
                 .noneMayFail, .degraded, "no node may fail, because \(reason)",
-                effect: "mail can stop if one more node fails", baton: "keeps using the remaining nodes",
-                you: "fix that first; before stopping a node: baton wait --for can-lose-one", nodes: [])
+                effect: "mail can stop if one more node fails", automaticAction: "keeps using the remaining nodes",
+                remedy: "fix that first; before stopping a node: baton wait --for can-lose-one", nodes: [])
         }
         let isConfigured = copies.wanted < 3
         return problem(
@@ -252,9 +255,9 @@ package struct ClusterProblems {
                 ? "cluster.replicas is \(copies.wanted), so no node may fail"
                 : "only \(copies.fewest) of \(copies.wanted) copies of some journals are up to date",
             effect: "mail stops if a node with one of the remaining copies fails",
-            baton: isConfigured
+            automaticAction: isConfigured
                 ? "keeps the configured number of copies" : "updates the other copies as soon as it can",
-            you: isConfigured
+            remedy: isConfigured
                 ? "set cluster.replicas to 3 on every node"
                 : "find the copies that lag: baton journals  ·  before stopping a node: baton wait --for can-lose-one",
             nodes: [])
@@ -270,8 +273,8 @@ package struct ClusterProblems {
         return problem(
             .zoneAtRisk, .warning, zones.words,
             effect: "the loss of a zone can stop mail, and lose what only that zone has stored",
-            baton: zones.isByDesign ? "keeps accepting mail" : "moves copies to the other zones",
-            you: zones.isByDesign
+            automaticAction: zones.isByDesign ? "keeps accepting mail" : "moves copies to the other zones",
+            remedy: zones.isByDesign
                 ? "use three zones, each with less than half of the nodes, and 3 or 5 replicas"
                 : "before stopping a zone: baton wait --for can-lose-zone", nodes: [])
     }
@@ -282,8 +285,8 @@ package struct ClusterProblems {
         problem(
             .nodeDrained, .warning, "\(name) was drained by an operator and is out of service",
             effect: "the other nodes handle its mail; it still stores its copies",
-            baton: "keeps it drained, even after a restart",
-            you: MembershipGuard(status).isLeaving(name)
+            automaticAction: "keeps it drained, even after a restart",
+            remedy: MembershipGuard(status).isLeaving(name)
                 ? "finish its removal: baton node remove \(name)  ·  to keep it: baton resume \(name)"
                 : "when maintenance is finished: baton resume \(name)", nodes: [name])
     }
@@ -292,7 +295,8 @@ package struct ClusterProblems {
         problem(
             .upstreamOff, .warning, "\(name) was disabled by an operator",
             effect: "its mail uses other upstreams, or waits",
-            baton: "keeps it disabled on all nodes, even after a restart", you: "baton upstreams enable \(name)",
+            automaticAction: "keeps it disabled on all nodes, even after a restart",
+            remedy: "baton upstreams enable \(name)",
             nodes: [],
             subject: name)
     }
@@ -306,8 +310,8 @@ package struct ClusterProblems {
         return problem(
             .versionSkew, .warning, "nodes run different versions: \(words.joined(separator: ", "))",
             effect: "data formats that the older nodes cannot read are not used",
-            baton: "uses the protocol version that all nodes support",
-            you: "finish the upgrade one node at a time; baton drain --check shows when the next can stop",
+            automaticAction: "uses the protocol version that all nodes support",
+            remedy: "finish the upgrade one node at a time; baton drain --check shows when the next can stop",
             nodes: live.map(\.name))
     }
 
@@ -320,8 +324,8 @@ package struct ClusterProblems {
             .versionSkew, .warning,
             "version \(version.newest) is not in use yet: the nodes write version \(version.active)",
             effect: "features that need the new data formats are off; older builds can still start with this data",
-            baton: "writes nothing that older builds cannot read",
-            you: kept.isEmpty
+            automaticAction: "writes nothing that older builds cannot read",
+            remedy: kept.isEmpty
                 ? "once you no longer need to downgrade: baton cluster finalize \(version.newest)"
                 : "upgrade \(list(kept, "and")), or remove nodes that no longer exist: baton node forget",
             nodes: live.map(\.name))
@@ -349,8 +353,8 @@ package struct ClusterProblems {
         return problem(
             .configurationSkew, .warning, "the configuration differs between nodes: \(text)",
             effect: "who has access, and what happens to a message, depends on the node",
-            baton: "uses each node's own configuration file",
-            you:
+            automaticAction: "uses each node's own configuration file",
+            remedy:
                 "on a node with the right settings, run: baton config apply FILE; restart any node that shows restart-needed",
             nodes: known.map(\.name))
     }

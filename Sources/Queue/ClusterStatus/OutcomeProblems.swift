@@ -54,8 +54,9 @@ struct OutcomeProblems {
         advice.append(reason?.upstream.map { "baton upstreams show \($0)" } ?? "baton upstreams")
         var problem = Problem(
             kind, severity: .degraded, subject: subject, summary: summary, says: reason?.text,
-            effect: effects.isEmpty ? "new mail will wait" : effects.joined(separator: "; "), baton: Self.unexplained,
-            you: advice.joined(separator: " · "))
+            effect: effects.isEmpty ? "new mail will wait" : effects.joined(separator: "; "),
+            automaticAction: Self.unexplained,
+            remedy: advice.joined(separator: " · "))
         problem.upstream = reason?.upstream
         return problem
     }
@@ -66,6 +67,7 @@ struct OutcomeProblems {
             summary: "\(counts.deferred) of \(counts.accepted + counts.deferred) submissions from \(subject) were "
                 + "deferred in the last minute",
             says: counts.deferrals.commonest?.text, effect: "that mail is lost unless the application sends it again",
-            baton: "knows of no lasting cause", you: "see who was deferred, and why: baton find --state refused")
+            automaticAction: "knows of no lasting cause",
+            remedy: "see who was deferred, and why: baton find --state refused")
     }
 }

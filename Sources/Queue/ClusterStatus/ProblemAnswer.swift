@@ -1,7 +1,7 @@
 package import Node
 
 package struct ProblemAnswer: Codable, Hashable, Sendable {
-    /// The remedy in `you` as an API request, to be posted to `/api/v1/` followed by `path`.
+    /// The remedy as an API request, to be posted to `/api/v1/` followed by `path`.
     package struct Action: Codable, Hashable, Sendable {
         package var label: String
         package var path: String
@@ -14,8 +14,8 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
     /// What the upstream or provider replied, verbatim.
     package var says: String?
     package var effect: String
-    package var baton: String
-    package var you: String
+    package var automaticAction: String
+    package var remedy: String
     /// The nodes that report the problem, or that the problem concerns.
     package var nodes: [String]
     /// Reports from several nodes that have the same name and subject are merged into one problem.
@@ -33,8 +33,8 @@ package struct ProblemAnswer: Codable, Hashable, Sendable {
 
     private enum CodingKeys: String, CodingKey {
         case name, severity, summary, says, effect
-        case baton = "baton"
-        case you = "you"
+        case automaticAction = "baton"
+        case remedy = "you"
         case nodes, subject, provider, messages, action, upstream, includes
     }
 
@@ -50,8 +50,8 @@ extension ProblemAnswer {
         summary = problem.summary
         says = problem.says
         effect = problem.effect
-        baton = problem.baton
-        you = problem.you
+        automaticAction = problem.automaticAction
+        remedy = problem.remedy
         self.nodes = nodes
         subject = problem.subject
         provider = problem.provider

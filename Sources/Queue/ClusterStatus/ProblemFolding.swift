@@ -39,7 +39,7 @@ extension ProblemAnswer {
         var effect = effect
         // These say that no cause is known.
         if [.deliveryStalled, .deliveryLate, .submissionsDeferred].contains(effect.kind) {
-            (effect.baton, effect.you) = (baton, you)
+            (effect.automaticAction, effect.remedy) = (automaticAction, remedy)
         }
         includes = (includes ?? []) + [effect]
         if effect.isDegraded { severity = effect.severity }

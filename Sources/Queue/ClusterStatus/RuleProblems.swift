@@ -20,7 +20,7 @@ struct RuleProblems {
             problems.append(
                 problem(
                     .suspended, "\(rest) more mail rules", effect: "depends on the rule",
-                    you: "list them all: baton queue suspend --list"))
+                    remedy: "list them all: baton queue suspend --list"))
         }
         return problems
     }
@@ -30,7 +30,7 @@ struct RuleProblems {
         var held = problem(
             .senderHeld, "\(rule.subject) is held \(origin(of: rule))",
             effect: "its queued and new mail is kept, but not delivered",
-            you: "see a sample and send it: baton reputation release \(scope.options)  ·  "
+            remedy: "see a sample and send it: baton reputation release \(scope.options)  ·  "
                 + "or fix the cause, then: baton reputation cancel \(scope.options)")
         held.subject = scope.key
         held.action = .init(
@@ -39,7 +39,7 @@ struct RuleProblems {
         return held
     }
 
-    private func told(_ rule: RuleAnswer) -> ProblemAnswer {
+    private func describe(_ rule: RuleAnswer) -> ProblemAnswer {
         var problem = words(rule)
         problem.subject = rule.subject
         var body = ["mail": rule.mail, "value": rule.value, "action": rule.action]
@@ -62,12 +62,12 @@ struct RuleProblems {
                 effect:
                     "its route is ignored while that upstream is configured; the mail "
                     + "waits if that upstream is unavailable",
-                you: "remove the rule: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
+                remedy: "remove the rule: baton queue redirect --to-domain \(rule.value.shellQuoted) --off")
         case "hold":
             return problem(
                 .suspended, "\(rule.subject) is held \(who)",
                 effect: "the mail is accepted and held for an operator; it is neither delivered nor bounced",
-                you: rule.provider != nil
+                remedy: rule.provider != nil
                     ? "list it: baton queue list --state held \(option(rule))  ·  remove the rule and "
                         + "release the held mail: baton queue release \(option(rule))"
                     : rule.mail == "toDomain"
@@ -80,15 +80,15 @@ struct RuleProblems {
                 .suspended, "\(rule.subject) is rejected \(who)",
                 effect: rule.until == nil
                     ? "clients get 550 5.7.1 and bounce the mail" : "clients get 450 4.7.1 and try again later",
-                you: "remove the rule: baton queue resume \(option(rule))")
+                remedy: "remove the rule: baton queue resume \(option(rule))")
         }
     }
 
-    private func problem(_ kind: Problem.Kind, _ summary: String, effect: String, you: String) -> ProblemAnswer {
+    private func problem(_ kind: Problem.Kind, _ summary: String, effect: String, remedy: String) -> ProblemAnswer {
         ProblemAnswer(
             Problem(
                 kind, severity: .warning, summary: summary, effect: effect,
-                baton: "applies the rule on all nodes, even after a restart", you: you), nodes: [])
+                automaticAction: "applies the rule on all nodes, even after a restart", remedy: remedy), nodes: [])
     }
 
     private func option(_ rule: RuleAnswer) -> String {

@@ -39,7 +39,7 @@ package struct Node: ~Copyable, Sendable {
     var arrivals = Arrivals()
     var duplicates: Deduplicator
     /// Usage counters for client limits. The host updates and queries them.
-    package var clients = ClientBook()
+    package var clients = ClientUsage()
     var senders: SenderWatch
 
     // Journals and their copies.
@@ -71,7 +71,7 @@ package struct Node: ~Copyable, Sendable {
     // What all nodes share, and what this one derives from it.
     var records: ClusterRecords
     var recordsExchange: RecordsExchange
-    var sharing: RoutingShare
+    var sharing: RoutingExchange
     var rules = MailRules()
     var quarantined = QuarantineState()
     var suppressions: SuppressionList
@@ -97,7 +97,7 @@ package struct Node: ~Copyable, Sendable {
         versions = ClusterVersion(configuration.versions)
         records = ClusterRecords(me: configuration.replica)
         recordsExchange = RecordsExchange(at: now.instant)
-        sharing = RoutingShare(at: now.instant)
+        sharing = RoutingExchange(at: now.instant)
         suppressions = SuppressionList(countedAt: now.instant)
         cluster = ClusterNode(settings: ClusterSettings(configuration), at: now.instant)
         router = Router(
@@ -120,7 +120,7 @@ package struct Node: ~Copyable, Sendable {
         if let step = clock.observe(now) {
             waits.review.recordClockStep(queue)
             turn.log(.clockStepped(by: step))
-            records.noteClockStep()
+            records.recordClockStep()
             applyRecords()
         }
         switch event {
@@ -128,7 +128,7 @@ package struct Node: ~Copyable, Sendable {
             recordsExchange.digestReceived(digest, from: peer, cluster, &records, peers, &turn)
         case .cluster(.received(.recordsDelta(let delta), from: let peer, _)):
             recordsDeltaReceived(delta, from: peer)
-        case .cluster(.received(.maybeTaken(let fingerprints, let accepter), from: let peer, _)):
+        case .cluster(.received(.possibleAccepts(let fingerprints, let accepter), from: let peer, _)):
             duplicates.acceptsReported(fingerprints, by: accepter, from: peer, journals, cluster, &turn)
         case .cluster(.received(.taken(let journal, let messages), _, _)):
             acceptsConfirmed(messages, in: journal)
@@ -188,7 +188,7 @@ package struct Node: ~Copyable, Sendable {
         case .transactionProgressed(let connection): outbound.recordProgress(on: connection, at: now.instant)
         case .connectionExpired(let connection): outbound.retire(connection, &queue, &router, &turn)
         case .feedback(let event): feedbackReceived(event)
-        case .claim(let ticket, let claim): decide(claim, ticket)
+        case .report(let ticket, let report): decide(report, ticket)
         case .eraseKept(let id): eraseKept(id)
         case .suppressions(let event): handle(event)
         case .command(let ticket, let command): self.command(ticket, command)
@@ -209,11 +209,11 @@ package struct Node: ~Copyable, Sendable {
         case .timeAgreed(let isAgreed): clock.setAgreed(isAgreed)
         case .tick: tick()
         }
-        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { attendDestinations() }
+        if !waits.destinations.isEmpty || !waits.destinations.failedProbes.isEmpty { reviewDestinations() }
         if duplicates.repeats.beginReview(at: now.instant) { reviewRepeats() }
         switch state {
         case .draining, .drained, .stalled: handOver()
-        case .serving where journals.current == nil && journals.upcoming == nil: moveOn()
+        case .serving where journals.current == nil && journals.upcoming == nil: ensureCurrentJournal()
         case .starting, .serving: break
         }
     }
@@ -258,7 +258,7 @@ package struct Node: ~Copyable, Sendable {
         reviewCompaction()
         reviewDuplicates()
         guard state == .serving else { return }
-        moveOn()
+        ensureCurrentJournal()
         if cluster.sweptAt == now.instant { heal() }
         reviewJobs()
         reviewStalls()
@@ -266,7 +266,7 @@ package struct Node: ~Copyable, Sendable {
         waits.review.reviewMessages(in: &queue, clock, now)
         reviewKeptMail()
         waits.upstreams.tick(&queue, now)
-        attendStalled()
+        reviewStalledMessages()
         beginDueTries()
         for lane in outbound.lanes.indices {
             outbound.lanes[lane].tick(at: now.instant)

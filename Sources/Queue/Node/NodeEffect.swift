@@ -47,7 +47,7 @@ package enum NodeEffect: Sendable {
     /// A peer forwarded an operator's query or command (`asked`), or responded to one from this node (`answered`).
     indirect case asked(ReplicaID, Ask)
     indirect case answered(ReplicaID, Answer)
-    case note(Note)
+    case log(LogEvent)
     /// An operator requested a drain with a cluster record that has this value. The host sends `.drain` once the clients have
     /// left.
     case drainRequested([UInt8])
@@ -120,7 +120,7 @@ package struct ContentReference: Sendable {
 }
 
 /// An occurrence that the host logs (`logs.md`, 'Log lines').
-package enum Note: Sendable {
+package enum LogEvent: Sendable {
     case accepted(Accepted, took: Duration)
     /// A client resubmitted an accepted message, and got the original id in the reply.
     case repeated(MessageID, client: String)

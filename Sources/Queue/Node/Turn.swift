@@ -15,7 +15,7 @@ struct Turn: Sendable {
 
     /// Whether this safety check is disabled. Only tests and `ops/mutants` disable any.
     func has(_ mutation: Mutation) -> Bool {
-        ClusterSettings.canLeaveOutGuards && !mutations.isEmpty && mutations.contains(mutation)
+        ClusterSettings.allowsMutations && !mutations.isEmpty && mutations.contains(mutation)
     }
 
     /// A ticket for an effect that the host answers.
@@ -32,7 +32,7 @@ struct Turn: Sendable {
 
     mutating func emit(_ effect: NodeEffect) { effects.append(effect) }
 
-    mutating func log(_ event: Note) { emit(.note(event)) }
+    mutating func log(_ event: LogEvent) { emit(.log(event)) }
 
     mutating func send(_ message: Cluster.Message, to peer: ReplicaID) { emit(.cluster(.send(peer, message))) }
 }

@@ -5,21 +5,21 @@ extension Upstream {
     /// Advice on the setting that most often causes this failure; nil if none does.
     package func likelyMistake(behind failure: UpstreamFailure) -> String? {
         // These words are OpenSSL's and Baton's own, not the upstream's.
-        func says(_ words: String) -> Bool { failure.reply == nil && failure.text.contains(bytes: words) }
+        func mentions(_ words: String) -> Bool { failure.reply == nil && failure.text.contains(bytes: words) }
         guard kind == .smtp else { return nil }
         switch failure.stage {
-        case .connect where implicitTLS && (says("wrong version number") || says("packet length too long")):
+        case .connect where implicitTLS && (mentions("wrong version number") || mentions("packet length too long")):
             return addresses.allSatisfy { $0.hasSuffix(":465") }
                 ? "this port does not begin with TLS: set implicitTls: false"
                 : "this port does not begin with TLS: remove implicitTls, or use port 465"
-        case .connect where says("certificate"), .startTLS where says("certificate"):
+        case .connect where mentions("certificate"), .startTLS where mentions("certificate"):
             return "check the certificate: address must have its name, and a private authority needs caFile"
-        case .connect where says("timed out") && addresses.allSatisfy { $0.hasSuffix(":25") }:
+        case .connect where mentions("timed out") && addresses.allSatisfy { $0.hasSuffix(":25") }:
             return "many networks block port 25: check the firewall, or use port 587"
         case .connect: return "check the host and port in address, and the firewall"
-        case .greeting where !implicitTLS && (says("timed out") || says("connection lost")):
+        case .greeting where !implicitTLS && (mentions("timed out") || mentions("connection lost")):
             return "if this port begins with TLS, as 465 does, set implicitTls: true"
-        case .startTLS where says("offer"): return "use a port with STARTTLS, usually 587"
+        case .startTLS where mentions("offer"): return "use a port with STARTTLS, usually 587"
         case .login: return "check the user, its password or token, and that the account may use SMTP"
         default: return nil
         }

@@ -60,11 +60,11 @@ package struct Route: Hashable, Sendable {
 
     /// Whether the route has no conditions, and so matches every message.
     package var takesAll: Bool {
-        recipientDomains.isEmpty && senderDomains.isEmpty && senders.isEmpty && !asksOfMessage
+        recipientDomains.isEmpty && senderDomains.isEmpty && senders.isEmpty && !hasMessageConditions
     }
 
     /// Whether the route has message-level conditions, that is, any beyond sender and recipient.
-    package var asksOfMessage: Bool {
+    package var hasMessageConditions: Bool {
         !users.isEmpty || !clients.isEmpty || !headers.isEmpty || sizeOver != nil || sizeUpTo != nil
             || !priorities.isEmpty
     }

@@ -26,7 +26,8 @@ struct RouteTable: Sendable {
 
     /// Whether `Router.Marks` has enough free bits for the message-level conditions of these routes.
     func hasRoom(for new: [Route]) -> Bool {
-        Set(conditions + new.filter(\.asksOfMessage).map(\.messageConditions)).count <= Router.maximumMarkedRoutes
+        Set(conditions + new.filter(\.hasMessageConditions).map(\.messageConditions)).count
+            <= Router.maximumMarkedRoutes
     }
 
     /// Installs the routes of a new configuration. Unknown upstream names are ignored.
@@ -43,7 +44,7 @@ struct RouteTable: Sendable {
             }
             tiers.append(found.filter { !$0.isEmpty })
             masks.append(found.joined().reduce(0) { $0 | 1 << Router.Mask($1) })
-            marks.append(route.asksOfMessage ? mark(of: route.messageConditions) : 0)
+            marks.append(route.hasMessageConditions ? mark(of: route.messageConditions) : 0)
             priorities.append(route.assignedPriority?.level)
             return routes.count - 1
         }

@@ -117,8 +117,8 @@ extension Features {
             status.problems.append(
                 Problem(
                     .databaseFailed, severity: .warning, summary: error.description, effect: effect,
-                    baton: "accepts and delivers mail as usual; the queue does not depend on this file",
-                    you: error.isDamaged
+                    automaticAction: "accepts and delivers mail as usual; the queue does not depend on this file",
+                    remedy: error.isDamaged
                         ? "stop the node, move the file and its -wal and -shm files away, and start the node"
                         : "check the file's permissions and the free space: df -h"))
         }

@@ -54,7 +54,7 @@ package struct HealthAPI: HTTPService {
             text += "\(problem.name)  \(problem.summary)\n"
             if let says = problem.says { text += "  it says \(says)\n" }
             text += "  effect  \(problem.effect)\n"
-            text += "  baton   \(problem.baton)\n  you     \(problem.you)\n"
+            text += "  baton   \(problem.automaticAction)\n  you     \(problem.remedy)\n"
             for part in problem.includes ?? [] { text += "  also    \(part.name)  \(part.summary)\n" }
         }
         return .readiness(text, status: isDraining ? 404 : status.isReady ? 200 : 503)

@@ -37,6 +37,6 @@ extension Alert {
                 name: problem.name, subject: problem.subject ?? nodes.joined(separator: ", "),
                 severity: problem.severity),
             summary: problem.summary.truncated(toBytes: 500), reply: problem.says?.truncated(toBytes: 300) ?? "",
-            effect: problem.effect, remedy: problem.you, nodes: problem.nodes, started: now.milliseconds)
+            effect: problem.effect, remedy: problem.remedy, nodes: problem.nodes, started: now.milliseconds)
     }
 }

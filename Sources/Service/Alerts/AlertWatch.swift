@@ -41,8 +41,8 @@ package final class AlertWatch: Sendable {
             Problem(
                 .alertFailing, severity: .warning, subject: $0.name, summary: "alerts cannot be sent to \($0.name)",
                 says: $0.ledger.lastError, effect: "this channel does not hear of problems",
-                baton: "keeps trying, also from other nodes",
-                you: "check the receiver, then: baton alert test \($0.name.shellQuoted)")
+                automaticAction: "keeps trying, also from other nodes",
+                remedy: "check the receiver, then: baton alert test \($0.name.shellQuoted)")
         }
     }
 

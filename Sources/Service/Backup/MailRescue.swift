@@ -39,8 +39,8 @@ package final class MailRescue: Sendable {
                 Problem(
                     .mailRescued, severity: .degraded,
                     summary: "\(cause), and its mail is not recovered yet: \(failure)",
-                    effect: "accepted messages may be missing from the queue", baton: "keeps trying",
-                    you: "keep this node's data directory, and start all nodes")
+                    effect: "accepted messages may be missing from the queue", automaticAction: "keeps trying",
+                    remedy: "keep this node's data directory, and start all nodes")
             ]
         }
         guard let time = state.heldAt, Clock.instant() - time < .days(1) else { return [] }
@@ -48,8 +48,9 @@ package final class MailRescue: Sendable {
             Problem(
                 .mailRescued, severity: .warning, summary: cause, messages: state.held,
                 effect: "messages were recovered from this node's copies, and held",
-                baton: "does not send them by itself, because they may have been delivered or cancelled meanwhile",
-                you: "baton queue list --uncertain · baton queue release --uncertain")
+                automaticAction:
+                    "does not send them by itself, because they may have been delivered or cancelled meanwhile",
+                remedy: "baton queue list --uncertain · baton queue release --uncertain")
         ]
     }
 

@@ -25,9 +25,9 @@ extension BackupService {
                 .unavailable)
         }
         let store = try await restoreStore()
-        let isRepeated = try await store.hasBegun(manifest.id)
+        let interceptRepeat = try await store.hasBegun(manifest.id)
         let contents = Set(survey.overviews.values.flatMap(\.contents)).sorted()
-        guard contents.isEmpty || isRepeated || asked.merge == true else {
+        guard contents.isEmpty || interceptRepeat || asked.merge == true else {
             throw ServiceError(
                 "the cluster is not empty: it has \(contents.joined(separator: ", ")). To add the backup to them, use --merge",
                 .conflict)
@@ -36,7 +36,7 @@ extension BackupService {
             try await store.recordProgress([BackupStore.key(ofBackup: manifest.id): manifest.created])
             await audit(.init(manifest.summary + (asked.merge == true ? ", merged" : "")))
         }
-        return RestoreStart(dryRun: asked.dryRun == true, repeated: isRepeated)
+        return RestoreStart(dryRun: asked.dryRun == true, repeated: interceptRepeat)
     }
 
     private func checkSettings(for manifest: BackupManifest) async throws(ServiceError) {

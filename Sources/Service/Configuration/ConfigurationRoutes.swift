@@ -42,7 +42,7 @@ extension Configuration {
         if let early = routes.dropLast().firstIndex(where: \.takesAll) {
             file.warning("routes", "routes[\(early)] matches all mail: the routes after it are never used")
         }
-        let marked = routes.count(where: \.asksOfMessage)
+        let marked = routes.count(where: \.hasMessageConditions)
         if marked > Router.maximumMarkedRoutes {
             file.error(
                 "routes",

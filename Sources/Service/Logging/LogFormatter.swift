@@ -11,10 +11,10 @@ struct LogFormatter: Sendable {
 
     func append(_ entry: LogWriter.Entry, to text: inout LogText) {
         switch entry {
-        case .nodeEvent(let note, let wall):
-            guard level <= note.level else { return }
-            if isJournal { text.prefix(SystemdJournal.prefix(for: note.level)) }
-            append(note, wall, to: &text)
+        case .nodeEvent(let logEvent, let wall):
+            guard level <= logEvent.level else { return }
+            if isJournal { text.prefix(SystemdJournal.prefix(for: logEvent.level)) }
+            append(logEvent, wall, to: &text)
         case .refused(let rejection, let wall):
             if level <= .info { append(rejection, wall, to: &text) }
         case .event(let event, let severity, let fields, let wall):
@@ -45,8 +45,8 @@ struct LogFormatter: Sendable {
         }
     }
 
-    private func append(_ note: Note, _ wall: WallTime, to text: inout LogText) {
-        switch note {
+    private func append(_ logEvent: LogEvent, _ wall: WallTime, to text: inout LogText) {
+        switch logEvent {
         case .accepted(let accepted, let took): append(accepted, took: took, wall, to: &text)
         case .result(let result): append(result, wall, to: &text)
         case .done(let message, let sent, let bounced, let age):
@@ -57,16 +57,16 @@ struct LogFormatter: Sendable {
             text.add("age", thousandths: age.milliseconds)
             text.end()
         default:
-            let (event, fields) = note.nameAndFields
+            let (event, fields) = logEvent.nameAndFields
             text.begin(event, at: wall)
-            if note.level > .info { text.add("level", "\(note.level)") }
+            if logEvent.level > .info { text.add("level", "\(logEvent.level)") }
             for field in fields { text.add(field.key, field.value) }
             text.add("node", node)
             text.end()
         }
     }
 
-    private func append(_ accepted: Note.Accepted, took: Duration, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ accepted: LogEvent.Accepted, took: Duration, _ wall: WallTime, to text: inout LogText) {
         text.begin("accepted", at: wall)
         text.add("id", accepted.id.ulid)
         text.add("client", accepted.client)
@@ -83,7 +83,7 @@ struct LogFormatter: Sendable {
         text.end()
     }
 
-    private func append(_ result: Note.Result, _ wall: WallTime, to text: inout LogText) {
+    private func append(_ result: LogEvent.Result, _ wall: WallTime, to text: inout LogText) {
         text.begin("result", at: wall)
         text.add("id", result.id.ulid)
         text.add("to", result.to)
@@ -94,7 +94,7 @@ struct LogFormatter: Sendable {
         if !result.enhanced.isEmpty { text.add("enhanced", result.enhanced) }
         if !result.replyClass.isEmpty { text.add("class", result.replyClass) }
         text.add("reply", result.reply)
-        if result.status == .sent, let remote = SpokenReply.remoteID(ofAccepting: result.reply[...]) {
+        if result.status == .sent, let remote = QuotedReply.remoteID(ofAccepting: result.reply[...]) {
             text.add("remote_id", remote)
         }
         text.add("attempt", Int(result.attempt))

@@ -14,7 +14,7 @@ package final class LogWriter: Sendable {
     }
 
     package enum Entry: Sendable {
-        case nodeEvent(Note, WallTime)
+        case nodeEvent(LogEvent, WallTime)
         indirect case refused(Rejection, WallTime)
         /// Any other event, with its name and fields.
         indirect case event(StaticString, Level, [Field], WallTime)

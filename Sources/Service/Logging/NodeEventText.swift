@@ -2,8 +2,8 @@ internal import Cluster
 internal import Node
 internal import Primitives
 
-/// The level, event name and fields of each note, for the log and the node's events. Names and keys must not change.
-extension Note {
+/// The level, name and fields of each log event, for the log and the node's events. Names and keys must not change.
+extension LogEvent {
     var level: LogWriter.Level {
         switch self {
         case .accepted, .repeated, .possibleDuplicate, .result, .done, .upstreamUp, .upstreamReturning,

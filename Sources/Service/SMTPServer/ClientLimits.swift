@@ -19,7 +19,7 @@ struct ClientIdentity {
     let address: SocketAddress
     let trust: Trust
     /// The key for per-client limits; nil for balancers and proxies, which are not counted.
-    let client: ClientBook.Client?
+    let client: ClientUsage.Client?
 
     init(_ address: SocketAddress, _ trust: Trust) {
         self.address = address
@@ -40,7 +40,7 @@ extension IPAddress {
     }
 }
 
-/// Per-client limits, which `ClientBook` enforces across the cluster. Clients in `relayFrom` are exempt from the limits
+/// Per-client limits, which `ClientUsage` enforces across the cluster. Clients in `relayFrom` are exempt from the limits
 /// on errors and new connections, and have reserved connection slots that untrusted clients cannot use.
 extension SMTPServer {
     /// The share of `maximumConnections` that untrusted clients may use.
@@ -114,7 +114,7 @@ extension SMTPServer {
     /// At RCPT: the rejection if the client exceeds its recipient rate.
     func recipientLimitReply(for identity: ClientIdentity) -> Reply? { rateLimitReply(of: .recipients, by: identity) }
 
-    private func rateLimitReply(of measure: ClientBook.Measure, by identity: ClientIdentity) -> Reply? {
+    private func rateLimitReply(of measure: ClientUsage.Measure, by identity: ClientIdentity) -> Reply? {
         guard !settings.perAddress.rates.isEmpty, let client = identity.client else { return nil }
         let counted: Rate.Counted = measure == .messages ? .messages : .recipients
         let limits = settings.perAddress.rates.filter { $0.counted == counted }

@@ -66,7 +66,7 @@ final class SMTPSession {
         self.identity = identity
         clientName = identity.address.description
         quarantine = SessionQuarantine(client: identity.address.host, server.pipeline.quarantine)
-        connection.heedsCancellation = false
+        connection.honoursCancellation = false
         connection.pool = server.pool
         self.listener = listener
         self.server = server

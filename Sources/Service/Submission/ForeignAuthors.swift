@@ -20,8 +20,9 @@ struct ForeignAuthors {
             Problem(
                 .foreignFrom, severity: .warning, subject: user,
                 summary: "user \(user) sent mail with From \(author), outside the domains of its senders",
-                effect: "such mail has no DKIM signature from Baton and may fail DMARC", baton: "relays it unsigned",
-                you: "add the domain to the user's senders, or set smtp.foreignFrom to \"reject\"")
+                effect: "such mail has no DKIM signature from Baton and may fail DMARC",
+                automaticAction: "relays it unsigned",
+                remedy: "add the domain to the user's senders, or set smtp.foreignFrom to \"reject\"")
         }
     }
 }

@@ -42,11 +42,11 @@ package protocol NodeGateway: AnyObject {
 
     // Limits that are shared by the cluster.
     /// Whether the quota allows one more message, according to this node's counts.
-    func check(_ quota: Quota) -> HourlyUse.Taken
+    func check(_ quota: Quota) -> HourlyUse.Reservation
     /// Counts messages against the quota, unless they would exceed it.
-    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken
+    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation
     /// Gives access to the connection counts and rates of each client address.
-    func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result
+    func withClients<Result>(_ body: (inout ClientUsage) -> Result) -> Result
     func ban(of network: String) -> Ban?
     func add(_ ban: Ban)
 

@@ -22,7 +22,7 @@ package struct Quota: Sendable {
         reply(await node.charge(self, messages: 1, recipients: recipients), recipients: recipients)
     }
 
-    func reply(_ result: HourlyUse.Taken, recipients: Int) -> Reply? {
+    func reply(_ result: HourlyUse.Reservation, recipients: Int) -> Reply? {
         let amounts = [limits.messages.map { "\($0) messages" }, limits.recipients.map { "\($0) recipients" }]
         let limit = "\(user.printableASCII) may send \(amounts.compactMap(\.self).joined(separator: " and ")) per hour"
         return switch result {

@@ -84,8 +84,8 @@ struct RefusalTable {
                 summary: "mail from \(streak.isClient ? "the client " : "")\(name) is being refused",
                 says: streak.reply,
                 effect: "the mail is not queued, and is lost unless the application sends it again",
-                baton: "reports this until \(Self.quietTime.short) after the last refusal",
-                you: "baton find --state refused --user \(name.shellQuoted)")
+                automaticAction: "reports this until \(Self.quietTime.short) after the last refusal",
+                remedy: "baton find --state refused --user \(name.shellQuoted)")
         }
     }
 }

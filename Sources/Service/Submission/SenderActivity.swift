@@ -91,8 +91,8 @@ package final class SenderActivity: Sendable {
                 Problem(
                     .credentialExpiring, severity: .warning, subject: use.name,
                     summary: "\(use.client) uses a secret of \(use.name) that expires at \(use.expiry?.rfc3339 ?? "")",
-                    effect: "its mail will be refused from then on", baton: "accepts the secret until then",
-                    you:
+                    effect: "its mail will be refused from then on", automaticAction: "accepts the secret until then",
+                    remedy:
                         "give the application the current secret, or extend --expires: baton key show NAME · baton user show NAME"
                 )
             }

@@ -8,7 +8,9 @@ extension Simulation {
     func scheduleFaults() {
         // Report free disk space rarely, because a run can last for days.
         repeatedly(every: min(.minutes(10), plan.duration / 2 + .seconds(5))) { simulation in
-            for machine in simulation.live where !simulation.isInDelayedSync(machine) { simulation.tellSpace(machine) }
+            for machine in simulation.live where !simulation.isInDelayedSync(machine) {
+                simulation.reportDiskSpace(machine)
+            }
         }
         if plan.faults.contains(.kill) || plan.faults.contains(.powerLoss) {
             occasionally(plan.crashEvery) { $0.withRandomMachine { $0.crashSomehow($1) } }
@@ -102,7 +104,7 @@ extension Simulation {
         machine.disk.isFull = true
         machine.disk.hasReserve = machines.count == 1 || random.chance(0.5)
         say("the disk of \(machine.name) is full")
-        tellSpace(machine)
+        reportDiskSpace(machine)
         let disk = machine.disk
         scheduler.after(random.duration(acrossOrdersOf: .seconds(1)...plan.longestFull)) { [unowned self] in
             emptyDisk(machine, disk)
@@ -114,12 +116,12 @@ extension Simulation {
         disk.isFull = false
         say("the disk of \(machine.name) has space again")
         if machine.disk === disk {
-            tellSpace(machine)
+            reportDiskSpace(machine)
             scheduleDisk(machine)
         }
     }
 
-    func tellSpace(_ machine: Machine) {
+    func reportDiskSpace(_ machine: Machine) {
         let process = machine.process
         machine.whenLive { [unowned self] in
             guard machine.process == process, machine.isUp else { return }
@@ -138,7 +140,7 @@ extension Simulation {
         {
             command.recipients = [totals.commands / 2 % message.recipients.count]
         }
-        give(command)
+        issue(command)
     }
 
     private func toggleUpstream() {

@@ -66,7 +66,7 @@ extension Simulation {
         if plan.hasOptions { letter.options = options(token, recipients.count) }
         letter.isNamed = random.chance(0.7)
         letter.hasKey = letter.isNamed && plan.hasKeys
-        totals.letters += 1
+        totals.clientMessages += 1
         submit(letter)
     }
 
@@ -123,7 +123,7 @@ extension Simulation {
         if let refusal = machine.node?.admission(at: now) {
             say("client \(letter.token) is refused by \(machine.name): \(refusal)")
             if refusal.code < 400 || refusal.code >= 500 { fail("admission says \(refusal)") }
-            machine.node?.noteDeferredSubmission(
+            machine.node?.recordDeferredSubmission(
                 user: "", sender: letter.sender.map { Address(parsed: $0) }, client: "192.0.2.7",
                 reply: refusal.description, at: now)
             refused(letter)
@@ -150,7 +150,7 @@ extension Simulation {
             id: id, envelope: envelope, prefix: prefix, content: .inline(content), size: size,
             hasEightBit: letter.isEightBit, headerFields: plan.collectsEvents ? [StoredField.events.with("")] : [],
             fingerprint: fingerprint, clientAddress: "192.0.2.7", helo: Array("client.example".utf8))
-        if letter.ids.isEmpty { submittedLetters.append(letter) }
+        if letter.ids.isEmpty { submittedMessages.append(letter) }
         letter.ids.append(id)
         oracle.add(
             TrackedMessage(
@@ -161,7 +161,7 @@ extension Simulation {
         if content.count > Node.inlineLimit || random.chance(0.2) && letter.mayStream {
             stream(Arriving(submission: submission, content: content, letter: letter, machine: machine))
         } else {
-            handIn(submission, letter, machine)
+            completeSubmission(submission, letter, machine)
         }
         return id
     }
@@ -180,11 +180,11 @@ extension Simulation {
         return content
     }
 
-    private func handIn(_ submission: Submission, _ letter: ClientMessage, _ machine: Machine) {
+    private func completeSubmission(_ submission: Submission, _ letter: ClientMessage, _ machine: Machine) {
         let ticket = ticket()
         machine.submissions[ticket] = Client.Attempt(id: submission.id, letter: letter)
         feed(machine, .submitted(ticket, submission))
-        guard hits(.vanish, 0.1) else { return }
+        guard injects(.vanish, 0.1) else { return }
         later(random.duration(.zero...(.milliseconds(20))), machine) { [unowned self] in
             guard machine.submissions.removeValue(forKey: ticket) != nil else { return }
             feed(machine, .submitterGone(submission.id))
@@ -227,7 +227,7 @@ extension Simulation {
         if start - Int(durable) > 2 * message.piece {
             return later(.milliseconds(5), machine) { [unowned self] in next(of: message, from: start) }
         }
-        if hits(.abortStream, 0.05) {
+        if injects(.abortStream, 0.05) {
             machine.streamDurable[message.stream] = nil
             oracle.messages[message.submission.id]?.answer = .refused
             return feed(machine, .streamAborted(message.stream))
@@ -235,7 +235,7 @@ extension Simulation {
         if start >= message.content.count {
             machine.streamDurable[message.stream] = nil
             let whole = message.submission.replacing(content: .streamed(message.stream))
-            return handIn(whole, message.letter, machine)
+            return completeSubmission(whole, message.letter, machine)
         }
         let end = min(start + message.piece, message.content.count)
         feed(machine, .streamed(message.stream, Array(message.content[start..<end])))
@@ -270,7 +270,7 @@ extension Simulation {
 
     /// Invariant 16: of the copies that a recipient got of one client's message, at most one is not marked in a journal.
     func checkDuplicatesAreListed() {
-        for letter in submittedLetters where !plan.mayBreakLeases {
+        for letter in submittedMessages where !plan.mayBreakLeases {
             let copies = letter.ids.compactMap { oracle.messages[$0] }
             // Nothing identifies the retry of a message without a fingerprint, after its reply was lost.
             guard copies.allSatisfy({ $0.canBeMarked && !$0.isDamaged && (letter.isNamed || $0.answer != .unknown) })

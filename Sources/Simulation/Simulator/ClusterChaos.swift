@@ -24,7 +24,7 @@ extension Simulation {
         }
         occasionally(every * 2) { simulation in
             simulation.say("the network is mended")
-            simulation.network.mend()
+            simulation.network.repair()
         }
     }
 
@@ -94,7 +94,7 @@ extension Simulation {
 
     private func isolate() {
         count(.isolation)
-        network.mend()
+        network.repair()
         let alone = random.number(0...machines.count - 1)
         say("\(machines[alone].name) is cut off")
         for other in machines.indices where other != alone {
@@ -106,7 +106,7 @@ extension Simulation {
 
     private func cutOneWay() {
         count(.oneWayCut)
-        network.mend()
+        network.repair()
         let one = random.number(0...machines.count - 1)
         say("one-way cuts around \(machines[one].name)")
         for other in machines.indices where other != one && random.chance(0.7) {

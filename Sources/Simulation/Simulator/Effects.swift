@@ -25,7 +25,7 @@ extension Simulation {
         case .commandAnswer(let ticket, let answer): commandAnswered(ticket, answer, machine)
         case .recorded(let ticket, let refused): recorded(ticket, refused, machine)
         case .forgotten, .asked, .answered, .suppressions, .quarantineChanged: break
-        case .note(let note): noted(note, machine)
+        case .log(let logEvent): observe(logEvent, machine)
         case .drainRequested: drainRequested(machine)
         case .drainSessions: drainSessions(machine)
         case .admitSessions: admitSessions(machine)
@@ -60,7 +60,7 @@ extension Simulation {
         case .cut(let journal, let end, _):
             checkCut(journal, to: end, machine)
             forgetHolders(journal, from: end, machine.disk)
-        case .entomb(let tombstone, _):
+        case .writeTombstone(let tombstone, _):
             committedRetirement(tombstone.journal, machine)
             // A journal whose opening never committed is buried without being retired.
             if chronicles[tombstone.journal]?.committed.isEmpty == true {
@@ -92,8 +92,8 @@ extension Simulation {
         }
     }
 
-    private func noted(_ note: Note, _ machine: Machine) {
-        switch note {
+    private func observe(_ logEvent: LogEvent, _ machine: Machine) {
+        switch logEvent {
         case .takeover(let journal, let epoch, _, _, _, _):
             totals.takeovers += 1
             checkTakeover(journal, epoch, machine)

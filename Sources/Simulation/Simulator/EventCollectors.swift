@@ -16,7 +16,7 @@ extension Simulation {
                     let end = journal.range.upperBound
                     scheduler.after(random.duration(interval / 100...interval * 2)) { [unowned self] in
                         guard machine.process == process, machine.node != nil else { return }
-                        chronicles[journal.id]?.noteCollected(upTo: end)
+                        chronicles[journal.id]?.recordCollected(upTo: end)
                         feed(machine, .eventsCollected(journal.id, upTo: end))
                     }
                 }
@@ -62,7 +62,7 @@ extension Simulation {
 }
 
 extension Chronicle {
-    fileprivate func noteCollected(upTo end: UInt64) {
+    fileprivate func recordCollected(upTo end: UInt64) {
         collected = max(collected, end)
         uncollected.removeAll { $0.end <= end }
     }

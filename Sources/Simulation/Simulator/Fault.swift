@@ -90,7 +90,7 @@ package struct Totals: Sendable {
     package var shortest: Duration?
     package var faults: [Fault: Int] = [:]
     /// `letters` counts the clients' messages, and `submitted` their submissions, including retries.
-    package var letters = 0
+    package var clientMessages = 0
     package var submitted = 0
     package var unanswered = 0
     /// Resent messages that were recognised and answered with their original id.
@@ -123,7 +123,7 @@ package struct Totals: Sendable {
     /// How often two nodes held the same lease. This must be zero, except in negative tests.
     package var doubleLeases = 0
     /// How often `status` was read while mail suffered, and how often the nodes that it said may fail were killed.
-    package var sufferings = 0
+    package var readsDuringDelays = 0
     package var testedFailures = 0
     /// The nodes that were removed or forgotten.
     package var forgotten = 0
@@ -134,7 +134,7 @@ package struct Totals: Sendable {
         seeds += other.seeds
         turns += other.turns
         steps += other.steps
-        letters += other.letters
+        clientMessages += other.clientMessages
         unanswered += other.unanswered
         recognised += other.recognised
         sentTwice += other.sentTwice
@@ -163,7 +163,7 @@ package struct Totals: Sendable {
         compactions += other.compactions
         gaps += other.gaps
         upgrades += other.upgrades
-        sufferings += other.sufferings
+        readsDuringDelays += other.readsDuringDelays
         testedFailures += other.testedFailures
         forgotten += other.forgotten
     }
@@ -174,7 +174,7 @@ package struct Totals: Sendable {
         var lines = [
             "\(seeds) seeds, \(steps) events, \((hours * 10).rounded() / 10) hours simulated, "
                 + "the shortest \(Int((shortest ?? simulated).inSeconds)) s",
-            "clients: \(letters) messages handed in \(submitted) times, \(accepted) answered 250, \(refused) refused, "
+            "clients: \(clientMessages) messages handed in \(submitted) times, \(accepted) answered 250, \(refused) refused, "
                 + "\(unanswered) connections broke, \(recognised) recognised when sent again, "
                 + "\(sentTwice) delivered twice for that",
             "outcomes: \(deliveries) deliveries (\(duplicates) of them repeated), \(resent) resent, \(bounces) bounces, "
@@ -184,7 +184,7 @@ package struct Totals: Sendable {
             "membership: \(forgotten) nodes removed or forgotten",
             "egress: \(transfers) journals with stranded mail handed over",
             "compaction: \(compactions) copies compacted, \(gaps) gaps sent to other nodes",
-            "status: read \(sufferings) times while mail suffered, \(testedFailures) claims that nodes may fail tested",
+            "status: read \(readsDuringDelays) times while mail suffered, \(testedFailures) claims that nodes may fail tested",
             "faults:",
         ]
         for fault in Fault.allCases {

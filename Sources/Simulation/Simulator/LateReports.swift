@@ -80,15 +80,15 @@ extension Simulation {
             $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
         }
         guard !holders.isEmpty else { return }
-        let claim = DeliveryClaim(report.event, message: id, recipient: position, journal: journal, mayResend: true)
+        let claim = MatchedReport(report.event, message: id, recipient: position, journal: journal, mayResend: true)
         let first = random.pick(holders)
         let owner = first.node?.owner(deciding: claim) ?? first.name
         guard let machine = holders.first(where: { $0.name == owner }) else { return }
         machine.claims.insert(ticket)
-        feed(machine, .claim(ticket, claim))
+        feed(machine, .report(ticket, claim))
     }
 
-    func claimAnswered(_ ticket: Ticket, _ verdict: KeptVerdict) {
+    func reportAnswered(_ ticket: Ticket, _ verdict: KeptVerdict) {
         guard verdict != .tryAgain, let report = reports.asked.removeValue(forKey: ticket) else { return }
         reports.unacknowledged -= 1
         guard let message = oracle.messages[report.attempt.message], !isExempt(message),

@@ -6,16 +6,16 @@ extension Simulation {
     /// Sends a command to the owner of the message's journal.
     ///
     /// - Parameter mayStray: Whether the command sometimes reaches a node that does not own the message.
-    func give(_ command: Command, mayStray: Bool = true) {
+    func issue(_ command: Command, mayStray: Bool = true) {
         let journals = oracle.messages[command.message]?.journals ?? []
         let owner = journals.reversed().compactMap { self.owner(of: $0) }.first
         let candidates = machines.filter(\.isLive)
         guard !candidates.isEmpty else { return }
         let isAside = machines.count > 1 && !isHealed && random.chance(0.1) && mayStray
-        give(command, to: isAside ? random.pick(candidates) : owner ?? random.pick(candidates))
+        issue(command, to: isAside ? random.pick(candidates) : owner ?? random.pick(candidates))
     }
 
-    private func give(_ command: Command, to machine: Machine) {
+    private func issue(_ command: Command, to machine: Machine) {
         count(.command)
         let ticket = ticket()
         var command = command
@@ -39,7 +39,7 @@ extension Simulation {
 
     func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
         if ticket.isNodesOwn { return }
-        if machine.claims.remove(ticket) != nil { return claimAnswered(ticket, KeptVerdict(answer)) }
+        if machine.claims.remove(ticket) != nil { return reportAnswered(ticket, KeptVerdict(answer)) }
         guard let command = machine.commands.removeValue(forKey: ticket) else {
             return fail("a command is answered twice")
         }

@@ -144,8 +144,8 @@ extension Simulation {
         }
         for id in links.keys.filter({ $0.machine == machine.index }).sorted() { cutByDeath(id) }
         endConnections(of: machine)
-        if machines.count == 1, hits(.flippedBits, 0.3) { flipOnlyCopy(machine) }
-        if machines.count > 1, hits(.flippedBits, 0.3) { flipSomeCopies(machine) }
+        if machines.count == 1, injects(.flippedBits, 0.3) { flipOnlyCopy(machine) }
+        if machines.count > 1, injects(.flippedBits, 0.3) { flipSomeCopies(machine) }
         diskChanged(machine)
         for letter in waiting { connectionBroke(letter) }
         if restarts { bootSoon(machine, within: isHealed ? .milliseconds(500) : plan.longestDowntime) }

@@ -50,14 +50,14 @@ extension Simulation {
         letter.hasKey = hasKey
         letter.mayStream = mayStream
         let id = submit(letter, to: machines[node])
-        if let id { letters[id] = letter }
+        if let id { clientMessages[id] = letter }
         step(machines[node])
         return id
     }
 
     /// Makes the message's client submit it again.
     package func sendAgain(_ id: MessageID, at node: Int) {
-        guard let letter = letters[id] else { return }
+        guard let letter = clientMessages[id] else { return }
         submit(letter, to: machines[node])
         step(machines[node])
     }
@@ -72,7 +72,7 @@ extension Simulation {
         var command = Command(verb, id, by: "test")
         command.keptFor = keptFor
         command.recipients = recipients
-        give(command, mayStray: false)
+        issue(command, mayStray: false)
         for machine in machines { step(machine) }
     }
 
@@ -117,7 +117,7 @@ extension Simulation {
 
     /// The number of messages that a client resent and that were delivered under more than one id.
     package var sentTwice: Int {
-        submittedLetters.count { letter in letter.isNamed && letter.ids.count { deliveries(of: $0) > 0 } > 1 }
+        submittedMessages.count { letter in letter.isNamed && letter.ids.count { deliveries(of: $0) > 0 } > 1 }
     }
 
     package func isFinished(_ id: MessageID) -> Bool { oracle.messages[id]?.isFinished ?? false }
@@ -154,7 +154,7 @@ extension Simulation {
 
     /// Partitions these nodes from the others. An empty set ends the partition.
     package func cutOff(_ nodes: Set<Int>) {
-        network.mend()
+        network.repair()
         for a in machines.indices {
             for b in machines.indices where nodes.contains(a) != nodes.contains(b) { network.isCut[a][b] = true }
         }

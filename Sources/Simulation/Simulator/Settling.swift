@@ -11,7 +11,7 @@ extension Simulation {
         for _ in 0..<5 where !heldMessages.isEmpty && violation == nil {
             for id in heldMessages {
                 totals.held += 1
-                give(Command(.release, id, by: "simulator"))
+                issue(Command(.release, id, by: "simulator"))
             }
             runUntilQuiet("after what was held was released")
         }

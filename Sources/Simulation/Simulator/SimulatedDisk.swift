@@ -36,7 +36,7 @@ final class SimulatedDisk {
         /// Whether the file has damage that no start-up has found yet.
         var isDamagedUnseen = false
         /// `noted` counts the frames that the `Chronicle` has recorded for this copy; `agreed`, those that match committed frames.
-        var noted = 0
+        var recorded = 0
         var agreed = 0
 
         var isWhole: Bool { !isMarkedDamaged && !isDamagedUnseen }
@@ -228,7 +228,7 @@ extension SimulatedDisk {
         case .cut(let journal, let end, let mark):
             cut(journal, to: end)
             answers.append(.cluster(.stored(journal, through: mark)))
-        case .entomb(let tombstone, let mark):
+        case .writeTombstone(let tombstone, let mark):
             tombstones[tombstone.journal] = tombstone
             files[tombstone.journal] = nil
             promises[tombstone.journal] = nil
@@ -301,7 +301,7 @@ extension SimulatedDisk {
         files[journal]?.synced = Int(end)
         while let last = files[journal]?.frames.last, last.end > end { files[journal]?.frames.removeLast() }
         let count = files[journal]?.frames.count ?? 0
-        files[journal]?.noted = min(file.noted, count)
+        files[journal]?.recorded = min(file.recorded, count)
         files[journal]?.agreed = min(file.agreed, count)
     }
 

@@ -22,7 +22,7 @@ struct SimulatedNetwork {
 
     mutating func heal() { self = SimulatedNetwork(nodes: isCut.count) }
 
-    mutating func mend() {
+    mutating func repair() {
         for from in isCut.indices { for to in isCut.indices { isCut[from][to] = false } }
     }
 }

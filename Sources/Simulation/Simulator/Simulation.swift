@@ -52,9 +52,9 @@ package final class Simulation {
     var dotDelay: Duration?
     var nextTicket: UInt64 = 0
     var nextToken = 0
-    var submittedLetters: [ClientMessage] = []
+    var submittedMessages: [ClientMessage] = []
     /// For scenarios: the clients' messages by id, so that they can be resent.
-    var letters: [MessageID: ClientMessage] = [:]
+    var clientMessages: [MessageID: ClientMessage] = [:]
     /// The keys of the cluster records that operators have written.
     var recordKeys: Set<String> = []
     var poisoned: Set<MessageID> = []
@@ -147,7 +147,7 @@ package final class Simulation {
     // MARK: Faults and tracing
 
     /// Decides at random whether this fault occurs now, if the plan enables it. Counts it if so.
-    func hits(_ fault: Fault, _ probability: Double) -> Bool {
+    func injects(_ fault: Fault, _ probability: Double) -> Bool {
         guard !isHealed, !awaitsWitness, plan.faults.contains(fault), random.chance(probability) else { return false }
         count(fault)
         return true

@@ -28,7 +28,7 @@ extension Simulation {
     /// No node may call the cluster healthy while mail suffers.
     func checkSufferingIsShown() {
         guard let suffering else { return }
-        totals.sufferings += 1
+        totals.readsDuringDelays += 1
         for machine in live {
             guard let status = clusterStatus(at: machine.index), status.verdict == .healthy else { continue }
             fail("\(suffering), but \(machine.name) says '\(status.summary)'")

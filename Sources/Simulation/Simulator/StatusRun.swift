@@ -147,7 +147,7 @@ package struct StatusRun {
         case 3: simulation.stallDisk(machine.index, for: .minutes(4))
         case 4:
             machine.disk.isFull = true
-            simulation.tellSpace(machine)
+            simulation.reportDiskSpace(machine)
         case 5: simulation.write(record: "drain/\(machine.name)", Array("somebody".utf8), at: machine)
         case 6: if simulation.mayBreak(machine.replica) { simulation.wipe(machine.index) }
         default:

@@ -46,7 +46,7 @@ extension NodeEvent {
         case .suppressions: "response of the store"
         case .feedback(let event):
             "feedback: \(event.message?.short ?? "a message nobody knows") to \(event.recipient) by \(event.upstream) \(event.kind)"
-        case .claim(_, let claim):
+        case .report(_, let claim):
             "report: \(claim.message.short) [\(claim.recipient)] by \(claim.event.upstream) \(claim.event.kind)"
         case .eraseKept(let id): "erase \(id.short)"
         case .command(_, let command): "command \(command.verb) \(command.message.short)"
@@ -110,7 +110,7 @@ extension NodeEffect {
         case .quarantineChanged(let items): "\(items.count) items are quarantined"
         case .asked(let peer, _): "asked by \(peer)"
         case .answered(let peer, _): "answered by \(peer)"
-        case .note(let note): "note: \(note.summary)"
+        case .log(let logEvent): "note: \(logEvent.summary)"
         case .drainRequested: "drain requested"
         case .drainSessions: "drain the sessions"
         case .admitSessions: "admit sessions"
@@ -136,7 +136,7 @@ extension NodeEffect {
         case .commandAnswer(let ticket, _): 16 ^ ticket.number << 8
         case .recorded(let ticket, _): 17 ^ ticket.number << 8
         case .forgotten, .asked, .answered, .suppressions, .quarantineChanged, .findHosts: 18
-        case .note: 19
+        case .logEvent: 19
         case .drainSessions: 20
         case .admitSessions: 21
         case .drained: 22
@@ -145,7 +145,7 @@ extension NodeEffect {
     }
 
     /// Whether the effect is periodic heartbeat traffic, which would flood the trace.
-    var isPulse: Bool {
+    var isHeartbeat: Bool {
         guard case .cluster(.send(_, let message)) = self else { return false }
         switch message {
         case .pulse, .pulseReply, .recordsDigest: return true
@@ -155,10 +155,10 @@ extension NodeEffect {
 
     /// Whether a crash may be injected after this effect. Heartbeats are too frequent, and network faults cover their
     /// loss.
-    var mayCrash: Bool { !isPulse }
+    var mayCrash: Bool { !isHeartbeat }
 }
 
-extension Note {
+extension LogEvent {
     fileprivate var summary: String {
         switch self {
         case .accepted(let accepted, _): "accepted \(accepted.id.short)"
@@ -273,7 +273,7 @@ extension Message {
         case .fenced(let fenced): "fenced \(fenced.journal.short) epoch \(fenced.epoch) by \(fenced.promised)"
         case .bury(let journal, _): "bury \(journal.short)"
         case .buried(let journal): "buried \(journal.short)"
-        case .maybeTaken(let fingerprints, let accepter): "\(fingerprints.count) maybe taken by \(accepter.node)"
+        case .possibleAccepts(let fingerprints, let accepter): "\(fingerprints.count) maybe taken by \(accepter.node)"
         case .taken(let journal, let messages): "\(messages.count) taken in \(journal.short)"
         case .findKey(let key): "find key \(key.low)"
         case .unknownKey(let key): "unknown key \(key.low)"
@@ -324,7 +324,7 @@ extension DiskRequest {
         case .write(let journal, let offset, let bytes, let mark):
             "write \(bytes.count) bytes to \(journal.short) at \(offset), mark \(mark.number)"
         case .cut(let journal, let end, _): "cut \(journal.short) to \(end)"
-        case .entomb(let tombstone, _): "entomb \(tombstone.journal.short)"
+        case .writeTombstone(let tombstone, _): "entomb \(tombstone.journal.short)"
         case .forgetTombstone(let journal): "forget the tombstone of \(journal.short)"
         case .damaged(let journal): "\(journal.short) is not whole"
         case .whole(let journal): "\(journal.short) is whole again"
@@ -346,7 +346,7 @@ extension DiskRequest {
         case .storePromise(let journal, let promise, _): 31 ^ journal.ulid.low ^ promise.epoch
         case .write(let journal, let offset, let bytes, _): 32 ^ journal.ulid.low ^ offset ^ UInt64(bytes.count) << 32
         case .cut(let journal, let end, _): 33 ^ journal.ulid.low ^ end
-        case .entomb(let tombstone, _): 34 ^ tombstone.journal.ulid.low
+        case .writeTombstone(let tombstone, _): 34 ^ tombstone.journal.ulid.low
         case .forgetTombstone(let journal): 35 ^ journal.ulid.low
         case .whole(let journal): 36 ^ journal.ulid.low
         case .damaged(let journal): 44 ^ journal.ulid.low

@@ -42,7 +42,7 @@ extension Simulation {
         let owner = machine.process
         for effect in effects {
             guard violation == nil, machine.process == owner, machine.node != nil else { return }
-            if trace != nil, !effect.isPulse { say("  \(machine.name) ← \(effect.summary)") }
+            if trace != nil, !effect.isHeartbeat { say("  \(machine.name) ← \(effect.summary)") }
             mix(effect.fingerprint)
             carryOut(effect, machine)
             if !isHealed, plan.crashPerEffect > 0, effect.mayCrash, random.chance(plan.crashPerEffect) {
@@ -112,7 +112,7 @@ extension Simulation {
     }
 
     private func endRound(_ machine: Machine) {
-        if hits(.failedSync, 0.0005) {
+        if injects(.failedSync, 0.0005) {
             say("\(machine.name): a sync fails: the process ends")
             return die(machine, losing: .unsynced)
         }
@@ -127,7 +127,7 @@ extension Simulation {
     }
 
     private func syncTime(_ machine: Machine) -> Duration {
-        if hits(.slowDisk, 0.02) {
+        if injects(.slowDisk, 0.02) {
             return random.duration(acrossOrdersOf: .milliseconds(100)...plan.slowestSync)
         }
         return random.duration(acrossOrdersOf: .microseconds(80)...machine.slowestSync)

@@ -20,7 +20,7 @@ enum MutantSearch {
     /// Prints the mutant's row for the table in `ops/mutants.md`. Returns the exit status, 0 if the mutant was
     /// detected.
     static func run(_ name: String, _ options: Options) async -> Int32 {
-        guard ClusterSettings.canLeaveOutGuards else {
+        guard ClusterSettings.allowsMutations else {
             Options.usage("this build has no mutants; use ops/mutants, which builds with them")
         }
         guard names.contains(name) else { Options.usage("unknown mutant \(name); --mutants lists them") }

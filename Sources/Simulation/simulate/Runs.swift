@@ -18,7 +18,7 @@ enum RunningSeeds {
 
     static func watch() {
         places.initialize(repeating: 0, count: 2 * most)
-        for number in [SIGILL, SIGTRAP, SIGSEGV, SIGBUS, SIGABRT] { signal(number, sayWhereItCrashed) }
+        for number in [SIGILL, SIGTRAP, SIGSEGV, SIGBUS, SIGABRT] { signal(number, printSeedOnCrash) }
     }
 
     static func set(_ job: Int, _ seed: UInt64, nodes: Int) {
@@ -27,7 +27,7 @@ enum RunningSeeds {
     }
 }
 
-private func sayWhereItCrashed(_ number: Int32) {
+private func printSeedOnCrash(_ number: Int32) {
     func write(_ text: StaticString) { _ = Glibc.write(2, text.utf8Start, text.utf8CodeUnitCount) }
     func write(number: UInt64) {
         var rest = number
@@ -105,7 +105,7 @@ enum Runs {
         var last: UInt64
         var totals = Totals()
         var failures: [(seed: UInt64, text: String)] = []
-        var said: ContinuousClock.Instant
+        var lastPrinted: ContinuousClock.Instant
     }
 
     static func many(_ options: Options) async -> Int32 {
@@ -113,7 +113,7 @@ enum Runs {
         let clock = ContinuousClock()
         let began = clock.now
         let last = options.minutes == nil ? options.first &+ UInt64(options.seeds) - 1 : .max
-        let shared = Shared(Progress(next: options.first, last: last, said: began))
+        let shared = Shared(Progress(next: options.first, last: last, lastPrinted: began))
         await withTaskGroup(of: Void.self) { group in
             for job in 0..<options.jobs {
                 group.addTask { work(job, options, shared, began) }
@@ -158,8 +158,8 @@ enum Runs {
                     say("to reproduce:  ops/simulate \(kind) --seed \(seed)\(shortest) --trace")
                 }
                 let now = ContinuousClock.now
-                guard now - progress.said > .seconds(20) else { return }
-                progress.said = now
+                guard now - progress.lastPrinted > .seconds(20) else { return }
+                progress.lastPrinted = now
                 let hours = (progress.totals.simulated.inSeconds / 360).rounded() / 10
                 say("\(progress.totals.seeds) seeds, \(progress.failures.count) failed, \(hours) hours simulated")
             }

@@ -40,7 +40,7 @@ struct AdminAPITests {
             return StatusMerge(StatusAnswer(status, NodeFacts(name: "a", cluster: "mail", upFor: .zero))).answer.summary
         }
         func problem(_ severity: Problem.Severity) -> Problem {
-            Problem(.clock, severity: severity, summary: "", effect: "", baton: "", you: "")
+            Problem(.clock, severity: severity, summary: "", effect: "", automaticAction: "", remedy: "")
         }
         #expect(summary { _ in } == "healthy: accepting and delivering · every message on 1 disk · 0 nodes may fail")
         #expect(summary { $0.problems = [problem(.warning)] }.hasPrefix("healthy, 1 warning: accepting and delivering"))
@@ -62,7 +62,8 @@ struct AdminAPITests {
             $0.status.isReady = false
             $0.status.problems = [
                 Problem(
-                    .diskLow, severity: .degraded, summary: "1 % free", effect: "e", baton: "b", you: "df -h")
+                    .diskLow, severity: .degraded, summary: "1 % free", effect: "e", automaticAction: "b",
+                    remedy: "df -h")
             ]
         }
         let answer = await get("/readyz", health)

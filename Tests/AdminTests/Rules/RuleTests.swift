@@ -29,7 +29,7 @@ struct RuleAPITests {
         #expect(
             problem.summary
                 == "mail of user shop is rejected by ann since 2026-11-24T12:04Z until 2026-12-01T12:04Z: stolen")
-        #expect(problem.you == "remove the rule: baton queue resume --user shop")
+        #expect(problem.remedy == "remove the rule: baton queue resume --user shop")
         let removal = #"{"mail":"user","value":"shop","action":"reject"}"#
         #expect(await post("/api/v1/rules/remove", removal, api).status == 200)
         #expect(await post("/api/v1/rules/remove", removal, api).status == 404)

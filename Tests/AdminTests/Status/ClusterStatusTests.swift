@@ -91,9 +91,9 @@ struct ClusterStatusTests {
         #expect(
             problem.effect
                 == "2 copies instead of 3; if a or b fails too, mail is refused (451) until a node returns")
-        #expect(problem.baton == "moved c's leases to a; c catches up automatically when it returns")
+        #expect(problem.automaticAction == "moved c's leases to a; c catches up automatically when it returns")
         #expect(
-            problem.you == "restart it: systemctl start baton (on c)  ·  if permanently lost: baton node forget c"
+            problem.remedy == "restart it: systemctl start baton (on c)  ·  if permanently lost: baton node forget c"
         )
         #expect(status.problems.count == 1)
     }
@@ -112,7 +112,7 @@ struct ClusterStatusTests {
             status.summary == "degraded: neither accepting nor delivering · 1 of 3 nodes alive, 2 needed")
         #expect(status.problems.count == 1)
         #expect(status.allProblems.map(\.name) == ["no-majority", "node-down", "node-down", "delivery-stalled"])
-        #expect(status.problems[0].you.hasPrefix("a may be cut off: run baton status on b or c"))
+        #expect(status.problems[0].remedy.hasPrefix("a may be cut off: run baton status on b or c"))
         #expect(!status.copies.majority)
     }
 
@@ -196,7 +196,7 @@ struct ClusterStatusTests {
         cluster["c"].state.withLock {
             $0.status.state = .stalled
             $0.status.problems = [
-                Problem(.diskStalled, severity: .degraded, summary: "s", effect: "e", baton: "b", you: "y")
+                Problem(.diskStalled, severity: .degraded, summary: "s", effect: "e", automaticAction: "b", remedy: "y")
             ]
         }
         let status = try await status(cluster)
@@ -299,7 +299,8 @@ struct ClusterStatusTests {
             $0.status.isReady = false
             $0.status.problems = [
                 Problem(
-                    .diskLow, severity: .degraded, summary: "1 GiB left", effect: "e", baton: "b", you: "df -h")
+                    .diskLow, severity: .degraded, summary: "1 GiB left", effect: "e", automaticAction: "b",
+                    remedy: "df -h")
             ]
         }
         cluster["c"].state.withLock { $0.status.disabledUpstreams = ["ses"] }
@@ -307,7 +308,7 @@ struct ClusterStatusTests {
         #expect(status.problems.map(\.name) == ["disk-low", "node-drained", "upstream-off"])
         #expect(status.problems[0].summary == "on b: 1 GiB left")
         #expect(
-            status.problems.map(\.you) == [
+            status.problems.map(\.remedy) == [
                 "df -h", "when maintenance is finished: baton resume b", "baton upstreams enable ses",
             ])
         #expect(status.nodes[1].state == "drained" && status.ready)
@@ -326,8 +327,8 @@ struct ClusterStatusTests {
                     Problem(
                         .upstreamDown, severity: .warning, subject: "ses", summary: "ses \(name)",
                         messages: name == "b" ? 20 : 5, effect: "messages wait for it",
-                        baton: "b",
-                        you: "see its last replies: baton upstreams show ses")
+                        automaticAction: "b",
+                        remedy: "see its last replies: baton upstreams show ses")
                 ]
             }
         }

@@ -55,7 +55,7 @@ struct OutboundTests: ComponentTests {
         let job = try #require(jobs.first)
         outbound.enqueue(job, 0, &queue, &router, time(0))
         let before = [outbound.lanes[0].readyCount, Int(queue[key].jobs), Int(queue[key].recipients[1].tries)]
-        let isWithdrawn = outbound.withdrawWhole(job, of: key, &queue, &router, &waits, time(1))
+        let isWithdrawn = outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, time(1))
         let after = [outbound.lanes[0].readyCount, Int(queue[key].jobs), Int(queue[key].recipients[1].tries)]
         #expect(isWithdrawn && before == [1, 1, 1] && after == [0, 0, 0])
     }

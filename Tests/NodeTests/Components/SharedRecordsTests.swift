@@ -44,7 +44,7 @@ struct SharedRecordsTests: ComponentTests {
     func news() {
         var cluster = makeCluster()
         cluster.describe("zone", [1])
-        var sharing = RoutingShare(at: start)
+        var sharing = RoutingExchange(at: start)
         func keys() -> [String] { sharing.takeNews(of: disk("a"), cluster.gossip).map(\.key) }
         #expect(keys() == ["zone"])
         #expect(keys() == [])

@@ -25,7 +25,7 @@ struct AccountProblemTests {
         let probe = NodeProbe("one", "two") { $0.upstreams[1].weight = 0 }.started()
         let id = probe.submit().id
         try probe.connect("one")
-        probe.end(try probe.transaction(), Told(.failed(reply), at: stage))
+        probe.end(try probe.transaction(), UpstreamResult(.failed(reply), at: stage))
         #expect(probe.wanted == ["two"])
         try probe.deliver(id)
         #expect(probe.results(id) == ["deferred", "sent"] && probe.status.suppressions == 0)
@@ -39,7 +39,7 @@ struct AccountProblemTests {
         let id = probe.submit().id
         for _ in 0..<2 {
             try probe.connect("up")
-            probe.end(try probe.transaction(of: id), Told(.failed(reply), at: stage))
+            probe.end(try probe.transaction(of: id), UpstreamResult(.failed(reply), at: stage))
             probe.advance(.seconds(1))
             try probe.deliver(probe.submit().id)
             probe.advance(.hours(2))
@@ -52,7 +52,9 @@ struct AccountProblemTests {
         let probe = NodeProbe("one", "two") { $0.upstreams[1].weight = 0 }.started()
         let id = probe.submit().id
         try probe.connect("one")
-        probe.end(try probe.transaction(), Told(.failed(Reply(554, 5, 2, 2, "mailbox full" + detail)), at: .finalDot))
+        probe.end(
+            try probe.transaction(),
+            UpstreamResult(.failed(Reply(554, 5, 2, 2, "mailbox full" + detail)), at: .finalDot))
         #expect(probe.results(id) == ["bounced"])
     }
 }

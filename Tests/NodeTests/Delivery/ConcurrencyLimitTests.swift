@@ -9,14 +9,16 @@ import Testing
 struct ConcurrencyLimitTests {
     private static let limit = Reply(432, 4, 3, 2, "Concurrent connections limit exceeded.")
     private static let rejections = [
-        Told(.deferred(limit), at: .finalDot), Told(.deferred(limit), at: .rcpt), Told(.deferred(limit), at: .mail),
-        Told(.deferred(Reply(432, 4, 3, 2, "STOREDRV.ClientSubmit; sender thread limit exceeded")), at: .data),
-        Told(.notSent(.closing, Reply(421, 4, 7, 0, "Too many connections from your address")), at: .mail),
+        UpstreamResult(.deferred(limit), at: .finalDot), UpstreamResult(.deferred(limit), at: .rcpt),
+        UpstreamResult(.deferred(limit), at: .mail),
+        UpstreamResult(
+            .deferred(Reply(432, 4, 3, 2, "STOREDRV.ClientSubmit; sender thread limit exceeded")), at: .data),
+        UpstreamResult(.notSent(.closing, Reply(421, 4, 7, 0, "Too many connections from your address")), at: .mail),
     ]
 
     @Test(
         "a rejection costs one connection, and the message uses another", arguments: rejections, Upstream.Kind.allCases)
-    func reduces(rejection: Told, kind: Upstream.Kind) throws {
+    func reduces(rejection: UpstreamResult, kind: Upstream.Kind) throws {
         let probe = NodeProbe("up") { $0.upstreams[0].kind = kind }.started()
         let ids = (0..<2).map { _ in probe.submit().id }
         while let upstream = probe.wanted.first { try probe.connect(upstream) }

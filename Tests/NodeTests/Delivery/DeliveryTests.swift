@@ -221,7 +221,7 @@ struct DeliveryTests {
         let (id, _) = probe.submit(to: "1@b", "2@b", "3@b")
         probe.submit()
         try probe.connect("up")
-        let full = Told(.notSent(.tooManyRecipients, Reply(452, 4, 5, 3, "too many")), at: .rcpt)
+        let full = UpstreamResult(.notSent(.tooManyRecipients, Reply(452, 4, 5, 3, "too many")), at: .rcpt)
         probe.end(try probe.transaction(), .delivered, full, full)
         let second = try probe.transaction()
         #expect(second.message == id)

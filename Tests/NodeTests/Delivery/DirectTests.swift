@@ -162,7 +162,7 @@ struct DirectTests {
         probe.end(try probe.transaction(), .delivered)
         let id = probe.submit(to: "b@one.example").id
         probe.end(
-            try probe.transaction(), Told(.notSent(.connectionLost("reset"), nil), at: .mail), usable: false,
+            try probe.transaction(), UpstreamResult(.notSent(.connectionLost("reset"), nil), at: .mail), usable: false,
             stale: true)
         try probe.connect(for: "one.example")
         probe.end(try probe.transaction(of: id), .delivered)

@@ -14,10 +14,10 @@ struct EnvelopeOptionsTests {
         return capabilities
     }
 
-    static func taken(_ code: Int) -> Told {
+    static func taken(_ code: Int) -> UpstreamResult {
         code == 250
-            ? Told(.delivered(Reply(250, 2, 0, 0, "ok")), at: .finalDot)
-            : Told(.failed(Reply(code, 5, 1, 1, "no such user")), at: .rcpt)
+            ? UpstreamResult(.delivered(Reply(250, 2, 0, 0, "ok")), at: .finalDot)
+            : UpstreamResult(.failed(Reply(code, 5, 1, 1, "no such user")), at: .rcpt)
     }
 
     /// The text of the last report that an outcome carries.

@@ -31,7 +31,7 @@ struct GreylistingTests {
     private func greylist(_ probe: NodeProbe) throws -> MessageID {
         let id = probe.submit().id
         try connect(probe, from: first)
-        probe.end(try probe.transaction(), Told(.deferred(reply), at: .rcpt), usable: false)
+        probe.end(try probe.transaction(), UpstreamResult(.deferred(reply), at: .rcpt), usable: false)
         return id
     }
 

@@ -19,7 +19,7 @@ struct IncidentTests: TwoTiers {
             told(450, "4.1.2", "Recipient address rejected: Domain not found", at: .rcpt),
             told(550, "", "Account disabled", at: .rcpt), told(552, "5.3.4", "Message too big", at: .finalDot),
         ])
-    func failsOver(reply: Told) throws {
+    func failsOver(reply: UpstreamResult) throws {
         let probe = tiers()
         #expect(try send(probe, to: "ann@firm.example", main: reply) == ["main", "spare"])
         #expect(probe.status.queue.messages == 0 && probe.status.suppressions == 0)
@@ -34,7 +34,7 @@ struct IncidentTests: TwoTiers {
             told(550, "5.7.703", "Messages to this address are blocked by your organization", at: .finalDot),
             told(554, "5.7.1", "recipient address was suppressed due to customer policy", at: .rcpt),
         ])
-    func stays(reply: Told) throws {
+    func stays(reply: UpstreamResult) throws {
         let probe = tiers()
         for number in 0..<30 { #expect(try send(probe, to: "ann@firm\(number).example", main: reply) == ["main"]) }
         #expect(probe.problems.isEmpty)
@@ -48,7 +48,8 @@ struct IncidentTests: TwoTiers {
         #expect(try send(probe, from: "news@a.example", to: "bob@other.example", main: .delivered) == ["main"])
         let problem = try #require(probe.status.problems.first)
         #expect(problem.name == "upstream-failing" && problem.says == "451 4.3.0 Temporary service failure")
-        #expect(problem.effect == "the mail went to spare" && problem.baton.contains("mail from shop@a.example"))
+        #expect(
+            problem.effect == "the mail went to spare" && problem.automaticAction.contains("mail from shop@a.example"))
         #expect(probe.status.upstreams[0].failovers == ["spare": 5] && probe.status.destinationsDeferred == 0)
         probe.feed(.resetTrust(upstream: "main", provider: nil))
         #expect(try send(probe, to: "bob@other.example", main: .delivered) == ["main"])

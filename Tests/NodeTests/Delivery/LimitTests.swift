@@ -60,7 +60,7 @@ struct LimitTests {
         probe.advance(.seconds(2))
         probe.submit()
         try probe.connect("paid")
-        probe.end(try probe.transaction(), Told(.deferred(Reply(452, 4, 2, 2, "Mailbox full")), at: .rcpt))
+        probe.end(try probe.transaction(), UpstreamResult(.deferred(Reply(452, 4, 2, 2, "Mailbox full")), at: .rcpt))
         #expect(try probe.deliverAll(for: .minutes(2)) == ["paid": 1])
     }
 

@@ -27,7 +27,7 @@ struct ProviderOutageTests {
                 try probe.connect("up")
                 continue
             }
-            let rejection = Told(.failed(Self.unknown), at: .rcpt)
+            let rejection = UpstreamResult(.failed(Self.unknown), at: .rcpt)
             probe.end(transaction, isRejected(transaction.request.recipients[0]) ? rejection : .delivered)
         }
     }

@@ -7,9 +7,9 @@ import SMTP
 import TestSupport
 import Testing
 
-private func refused(_ code: Int, _ stage: Stage, _ text: String, _ enhanced: String = "") -> Told {
+private func refused(_ code: Int, _ stage: Stage, _ text: String, _ enhanced: String = "") -> UpstreamResult {
     let reply = Reply(code, EnhancedCode(leading: Array(enhanced.utf8)), text: Array(text.utf8))
-    return Told(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
+    return UpstreamResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
 }
 
 private let noRelay = refused(550, .rcpt, "Unable to relay recipient in non-accepted domain", "5.7.54")
@@ -17,25 +17,27 @@ private let spam = refused(
     550, .finalDot, "Our system has detected that this message is likely unsolicited mail. It has been blocked",
     "5.7.1")
 
-private let ofOneMessage: [Told] = [
+private let ofOneMessage: [UpstreamResult] = [
     noRelay, refused(554, .rcpt, "<x@outside.example>: Relay access denied", "5.7.1"),
     refused(454, .rcpt, "Relay access denied", "4.7.1"),
     refused(550, .mail, "Client does not have permissions to send as this sender", "5.7.60"),
     refused(451, .mail, "Temporary server error. Please try again later. PRX5", "4.7.0"),
     refused(550, .mail, "<alerts@relay.example.com>: Sender address rejected: Domain not found", "5.1.8"),
-    Told(.notSent(.closing, Reply(421, 4, 7, 0, "try again later")), at: .mail),
+    UpstreamResult(.notSent(.closing, Reply(421, 4, 7, 0, "try again later")), at: .mail),
 ]
 
-private let ofTheUpstream: [Told] = [
+private let ofTheUpstream: [UpstreamResult] = [
     refused(550, .finalDot, "Email address is not verified", "5.7.1"),
     refused(553, .mail, "Sender address rejected: not owned by user shop", "5.7.1"),
     refused(550, .finalDot, "SPF check failed: 192.0.2.1 is not allowed to send mail from example.com", "5.7.23"),
     refused(550, .finalDot, "192.0.2.1 is listed at zen.spamhaus.org", "5.7.1"),
 ]
 
-private let doubtful: [Told] = [spam, refused(554, .finalDot, "Rejected"), refused(550, .data, "Transaction failed")]
+private let doubtful: [UpstreamResult] = [
+    spam, refused(554, .finalDot, "Rejected"), refused(550, .data, "Transaction failed"),
+]
 
-private let tooMany: [Told] = [
+private let tooMany: [UpstreamResult] = [
     refused(554, .finalDot, "Transaction failed: Recipient count exceeds 50."),
     refused(554, .data, "Transaction failed: Recipient count exceeds 50."), refused(452, .mail, "", "4.5.3"),
 ]
@@ -45,7 +47,7 @@ private let tooMany: [Told] = [
 struct RefusalTests {
     /// Ends the message's transaction, over a new connection if it needs one; returns by which upstream it went.
     @discardableResult
-    private func answer(_ id: MessageID, _ result: Told, _ probe: NodeProbe) throws -> String {
+    private func answer(_ id: MessageID, _ result: UpstreamResult, _ probe: NodeProbe) throws -> String {
         if !probe.runningTransactions.contains(where: { $0.message == id }), let wanted = probe.wanted.first {
             try probe.connect(wanted)
         }
@@ -62,7 +64,7 @@ struct RefusalTests {
     // MARK: The upstream stays open
 
     @Test("one refused message closes no upstream: the next one goes at once", arguments: ofOneMessage)
-    func next(refusal: Told) throws {
+    func next(refusal: UpstreamResult) throws {
         let probe = NodeProbe("up").started()
         probe.advance(.minutes(5))
         let (first, _) = probe.submit(from: "alerts@relay.example.com", to: "x@outside.example")
@@ -173,7 +175,7 @@ struct RefusalTests {
     @Test(
         "a refusal of our address, or of this sender, goes to the next upstream; only the first costs reputation",
         arguments: ofTheUpstream)
-    func nextUpstream(refusal: Told) throws {
+    func nextUpstream(refusal: UpstreamResult) throws {
         let probe = NodeProbe("one", "two").started()
         let (id, _) = probe.submit(to: "b@gmail.com")
         let first = try answer(id, refusal, probe)
@@ -196,7 +198,7 @@ struct RefusalTests {
     }
 
     @Test("mail bounces once two upstreams call it spam or all reject it, and none loses trust", arguments: doubtful)
-    func refusedAlike(refusal: Told) throws {
+    func refusedAlike(refusal: UpstreamResult) throws {
         let probe = NodeProbe("one", "two", "three").started()
         let (id, _) = probe.submit(to: "b@gmail.com")
         try answer(id, refusal, probe)
@@ -319,7 +321,7 @@ struct RefusalTests {
     // MARK: Once more, in another way
 
     @Test("too many recipients, at whatever stage, halve the transaction", arguments: tooMany)
-    func halved(refusal: Told) throws {
+    func halved(refusal: UpstreamResult) throws {
         let probe = NodeProbe("up") { $0.upstreams[0].maximumRecipients = 100 }.started()
         let (id, _) = probe.submit {
             $0.envelope.recipients = (0..<8).map { Address(parsed: Array("r\($0)@example.net".utf8)) }

@@ -106,7 +106,8 @@ struct RestraintTests: TwoTiers {
     func authoritative() throws {
         let probe = tiers { $0.upstreams[0].isAuthoritative = true }
         for _ in 0..<20 { #expect(try send(probe, to: "ann@gmail.com", main: deferral) == ["main", "spare"]) }
-        #expect(probe.status.problems.map(\.baton) == ["uses one connection to main until it accepts a message"])
+        #expect(
+            probe.status.problems.map(\.automaticAction) == ["uses one connection to main until it accepts a message"])
         for number in 0..<60 {
             #expect(
                 try send(probe, to: "ann@firm\(number).example", main: told(550, "5.7.1", "Rejected", at: .finalDot))
@@ -170,7 +171,7 @@ struct RestraintTests: TwoTiers {
         for number in 0..<50 { try send(probe, to: "ann@firm\(number % domains).example", main: deferral) }
         #expect(probe.status.destinationsDeferred == (domains == 1 ? 1 : 0))
         #expect(probe.problems == (domains == 1 ? [] : ["upstream-refusing"]))
-        #expect(!probe.status.problems.contains { $0.baton.contains("other upstreams") })
+        #expect(!probe.status.problems.contains { $0.automaticAction.contains("other upstreams") })
         try send(probe, to: "ann@other.example", main: .delivered)
         for _ in 0..<20 {
             probe.advance(.milliseconds(10))

@@ -27,15 +27,15 @@ struct SiteTests {
         return probe
     }
 
-    private func told(_ line: String, at stage: Stage = .rcpt) -> Told {
+    private func told(_ line: String, at stage: Stage = .rcpt) -> UpstreamResult {
         let words = line.split(separator: " ", maxSplits: 2)
         let reply = Reply(Int(words[0]) ?? 0, EnhancedCode(leading: Array(words[1].utf8)), text: Array(words[2].utf8))
-        return Told(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
+        return UpstreamResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
     }
 
     /// Runs one session for one.example. Returns its host and source address.
     @discardableResult
-    private func session(_ probe: NodeProbe, _ result: Told) throws -> (host: String?, source: String?) {
+    private func session(_ probe: NodeProbe, _ result: UpstreamResult) throws -> (host: String?, source: String?) {
         let id = try probe.connect(for: "one.example")
         probe.end(try probe.transaction(), result, usable: false)
         return (probe.host(of: id), probe.domains[id]?.sources.first)

@@ -3,9 +3,9 @@ import Primitives
 import Routing
 import SMTP
 
-func told(_ code: Int, _ enhanced: String, _ text: String, at stage: Stage) -> Told {
+func told(_ code: Int, _ enhanced: String, _ text: String, at stage: Stage) -> UpstreamResult {
     let reply = Reply(code, EnhancedCode(leading: Array(enhanced.utf8)), text: Array(text.utf8))
-    return Told(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
+    return UpstreamResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
 }
 
 /// For tests with the upstream `main` and its fallback `spare`.
@@ -24,8 +24,8 @@ extension TwoTiers {
     /// Submits a message and answers its transactions. Returns the upstreams that were tried.
     @discardableResult
     func send(
-        _ probe: NodeProbe, from sender: String = "shop@a.example", to recipient: String, main: Told,
-        spare: Told = .delivered
+        _ probe: NodeProbe, from sender: String = "shop@a.example", to recipient: String, main: UpstreamResult,
+        spare: UpstreamResult = .delivered
     ) throws -> [String] {
         let id = probe.submit(from: sender, to: recipient).id
         var tried: [String] = []

@@ -31,7 +31,7 @@ struct HeadlineTests: TwoTiers {
         }.started()
     }
 
-    private func answerAll(_ probe: NodeProbe, _ result: Told = .delivered) throws {
+    private func answerAll(_ probe: NodeProbe, _ result: UpstreamResult = .delivered) throws {
         while let wanted = probe.wanted.first { try probe.connect(wanted) }
         while let transaction = probe.runningTransactions.first { probe.end(transaction, result) }
     }
@@ -48,7 +48,7 @@ struct HeadlineTests: TwoTiers {
         )
         let problem = try #require(probe.merged.problems.first)
         #expect(problem.name == "delivery-late" && problem.says == "451 4.3.0 Temporary service failure")
-        #expect(problem.baton.hasPrefix("knows of no cause"))
+        #expect(problem.automaticAction.hasPrefix("knows of no cause"))
         probe.command(.retry, probe.accepts[0].id)
         try answerAll(probe)
         #expect(probe.merged.verdict == .healthy && probe.merged.outcome?.inTimeShare == 0)
@@ -85,7 +85,7 @@ struct HeadlineTests: TwoTiers {
             told(550, "5.1.1", "No such user", at: .rcpt), told(452, "4.2.2", "Mailbox full", at: .rcpt),
             told(450, "4.1.2", "Domain not found", at: .rcpt), told(451, "4.7.1", "Greylisted, come back", at: .rcpt),
         ])
-    func recipients(result: Told) throws {
+    func recipients(result: UpstreamResult) throws {
         let probe = single()
         try send(probe, to: "ann@c.example", main: .delivered)
         for number in 0..<30 { try send(probe, to: "r\(number)@b.example", main: result) }
@@ -107,7 +107,7 @@ struct HeadlineTests: TwoTiers {
             told(450, "4.1.2", "Domain not found", at: .rcpt), told(451, "4.7.1", "Greylisted", at: .rcpt),
             told(550, "5.1.1", "No such user", at: .rcpt), told(554, "5.0.0", "Transaction failed", at: .finalDot),
         ])
-    func everyDomain(result: Told) throws {
+    func everyDomain(result: UpstreamResult) throws {
         let probe = single()
         for number in 0..<10 {
             probe.advance(.seconds(60))
@@ -227,7 +227,7 @@ struct HeadlineTests: TwoTiers {
         let probe = single()
         for _ in 0..<3 {
             #expect(probe.merged.verdict == .healthy)
-            probe.node.noteDeferredSubmission(user: "shop", sender: nil, client: "", reply: "421 busy", at: probe.now)
+            probe.node.recordDeferredSubmission(user: "shop", sender: nil, client: "", reply: "421 busy", at: probe.now)
         }
         #expect(probe.headline == "degraded: deferring some clients, delivering")
         #expect(probe.merged.problems.map(\.says) == ["421 busy"] && probe.merged.outcome?.deferredSenders == ["shop"])

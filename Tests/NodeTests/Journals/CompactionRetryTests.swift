@@ -11,7 +11,7 @@ struct CompactionRetryTests {
         probe.feed(.finalize(Ticket(1000), version: 2, reason: [1]))
         let ids = (0..<3).map { _ in probe.submit { $0.hold = Submission.Hold(reason: "test", isUncertain: false) }.id }
         probe.isFull = true
-        probe.tellSpace()
+        probe.reportDiskSpace()
         probe.command(.cancel, ids[0])
         probe.feed(.compactJournals)
         probe.advance(.seconds(1))

@@ -16,7 +16,7 @@ struct HealingPaceTests {
             for _ in 0..<count {
                 accepts.record(time)
                 for _ in 0..<2 {
-                    _ = pace.look(at: accepts, isCopying: isCopying, now)
+                    _ = pace.adapt(at: accepts, isCopying: isCopying, now)
                     now = now + .microseconds(500)
                 }
             }
@@ -40,7 +40,7 @@ struct HealingPaceTests {
         bench.accept(100, in: .milliseconds(20), isCopying: true)
         #expect(bench.pace.share < 1)
         bench.now = bench.now + .seconds(1)
-        #expect(bench.pace.look(at: bench.accepts, isCopying: true, bench.now) && bench.pace.share == 1)
+        #expect(bench.pace.adapt(at: bench.accepts, isCopying: true, bench.now) && bench.pace.share == 1)
     }
 
     @Test("a few slow ones among many quick ones are noticed")

@@ -7,7 +7,7 @@ import Testing
 /// Destinations that defer: what is parked, and what becomes of it.
 @Suite("Back-off", .timeLimited)
 struct BackOffTests {
-    private static let dead = Told(.deferred(Reply(451, 4, 4, 1, "no answer from host")), at: .rcpt)
+    private static let dead = UpstreamResult(.deferred(Reply(451, 4, 4, 1, "no answer from host")), at: .rcpt)
 
     /// A node whose destination `dead.example` was deferred so often that it is backed off, and these messages.
     private func closed(
@@ -28,7 +28,7 @@ struct BackOffTests {
     /// Answers everything that is tried, for so long; returns what was tried.
     @discardableResult
     private func run(
-        _ probe: NodeProbe, for duration: Duration, step: Duration = .seconds(1), _ told: (String) -> Told
+        _ probe: NodeProbe, for duration: Duration, step: Duration = .seconds(1), _ told: (String) -> UpstreamResult
     ) throws -> [MessageID] {
         var tried: [MessageID] = []
         let end = probe.now.instant + duration
@@ -45,7 +45,7 @@ struct BackOffTests {
         }
     }
 
-    private func dead(_ domain: String) -> Told { domain.hasPrefix("dead") ? BackOffTests.dead : .delivered }
+    private func dead(_ domain: String) -> UpstreamResult { domain.hasPrefix("dead") ? BackOffTests.dead : .delivered }
 
     @Test("after five deferrals in a row the rest is parked: due, without a job, and others pass")
     func parks() throws {

@@ -121,7 +121,7 @@ struct CommandTests {
             probe.command(.bounce, probe.submit(from: sender).id)
         }
         #expect(probe.notices.count == 3)
-        #expect(probe.notes.count { if case .bounceDropped = $0 { true } else { false } } == 1)
+        #expect(probe.logEvents.count { if case .bounceDropped = $0 { true } else { false } } == 1)
         #expect(probe.status.counters.bouncesDropped == 1)
     }
 
@@ -187,13 +187,13 @@ struct CommandTests {
         #expect(probe.outcomes.map { $0.results.map(\.status) } == [[.notSent]])
     }
 
-    static let afterDot: [(Told, CommandAnswer)] = [
+    static let afterDot: [(UpstreamResult, CommandAnswer)] = [
         (.delivered, .sent), (.unanswered, .unanswered), (.deferred(450, .finalDot), .done),
         (.failed(550, .finalDot), .nothingToDo),
     ]
 
     @Test("after the dot a command waits for the outcome and says how it came out", arguments: afterDot)
-    func waitsForOutcome(result: Told, answer: CommandAnswer) throws {
+    func waitsForOutcome(result: UpstreamResult, answer: CommandAnswer) throws {
         let probe = NodeProbe("up").started()
         let (id, _) = probe.submit()
         try probe.connect("up")

@@ -58,7 +58,7 @@ struct ParkingCostTests {
         _ = try parked()
         for address in addresses.prefix(50) { probe.node.waits.destinations.succeeded(address, at: probe.now.instant) }
         var effects: [NodeEffect] = []
-        probe.node.attendDestinations(probe.now, &effects)
+        probe.node.reviewDestinations(probe.now, &effects)
         #expect(probe.status.parked == 40)
         probe.advance(.zero)
         #expect(probe.status.parked == 0)

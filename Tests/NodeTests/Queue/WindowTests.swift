@@ -38,7 +38,7 @@ struct WindowTests {
     @Test("mail that a destination's back-off kept until the route closed waits for its opening, too")
     func parked() throws {
         let probe = probe()
-        let dead = Told(.deferred(Reply(451, 4, 4, 1, "no answer from host")), at: .rcpt)
+        let dead = UpstreamResult(.deferred(Reply(451, 4, 4, 1, "no answer from host")), at: .rcpt)
         let ids = (0..<60).map { probe.submit(to: "r\($0)@dead.example").id }
         var isOver = false
         var tried = Set<MessageID>()

@@ -134,14 +134,14 @@ struct RuleTests {
         var records = ClusterRecords(me: other)
         let rule = MailRule(.user("shop"), .reject, by: "me", reason: "", at: probe.now.wall)
         let entry = Suppression(
-            address: "ann@b.example", cause: .hand, reason: "", by: "me", at: probe.now.wall, until: nil)
+            address: "ann@b.example", cause: .manual, reason: "", by: "me", at: probe.now.wall, until: nil)
         _ = try records.set([rule.write, entry.write], at: probe.now.wall)
         while let writing = records.fileToStore() { records.stored(through: writing.mark) }
         let delta = try #require(records.delta(forPeer: probe.configuration.replica))
         probe.feed(.cluster(.received(.recordsDelta(delta), from: other, incarnation: 1)))
         #expect(refusal(of: "a@b", user: "shop", at: probe) == 550)
         #expect(probe.refusal(to: "ann@b.example")?.code == 550)
-        #expect(!probe.notes.contains { if case .ruled = $0 { true } else { false } })
+        #expect(!probe.logEvents.contains { if case .ruled = $0 { true } else { false } })
     }
 
     @Test("a release outlives a restart while the rule stands")
@@ -264,8 +264,8 @@ struct RuleTests {
         #expect(probe.status.rules.map(\.key) == ["rule/suspend/user/shop"])
         probe.advance(.hours(2))
         #expect(probe.status.rules.isEmpty)
-        let told = probe.notes.compactMap { note -> String? in
-            switch note {
+        let told = probe.logEvents.compactMap { logEvent -> String? in
+            switch logEvent {
             case .ruled(let rule): "set \(rule.key)"
             case .ruleEnded(let rule): "ended \(rule.key)"
             default: nil

@@ -10,7 +10,7 @@ import Testing
 @Suite("Suppressions in the store", .timeLimited)
 struct StoredSuppressionTests {
     private func record(_ address: String, _ probe: NodeProbe, isRemoved: Bool = false) -> ClusterRecord {
-        let write = Suppression(address: address, cause: .hand, reason: "", by: "me", at: probe.now.wall, until: nil)
+        let write = Suppression(address: address, cause: .manual, reason: "", by: "me", at: probe.now.wall, until: nil)
             .write
         return ClusterRecord(
             key: write.key, value: isRemoved ? [] : write.value,

@@ -13,7 +13,7 @@ struct SuppressionTests {
         _ address: String, to probe: NodeProbe, until: Duration? = nil, reason: String = "asked for it"
     ) {
         let entry = Suppression(
-            address: address, cause: .hand, reason: reason, by: "me", at: probe.now.wall,
+            address: address, cause: .manual, reason: reason, by: "me", at: probe.now.wall,
             until: until.map { probe.now.wall + $0 })
         probe.write([entry.write])
     }
@@ -81,7 +81,7 @@ struct SuppressionTests {
 
     private func bounce(_ recipient: String, at probe: NodeProbe) {
         let reply = Reply(550, 5, 1, 1, "No such user")
-        probe.call { $0.hardBounced(address(recipient), reply, upstream: "up") }
+        probe.call { $0.recordHardBounce(address(recipient), reply, upstream: "up") }
     }
 
     @Test(
@@ -144,13 +144,13 @@ struct SuppressionTests {
         }.started()
         let sure = Reply(550, 5, 1, 1, "No such user")
         let words = Reply(550, text: Array("user unknown".utf8))
-        probe.call { $0.hardBounced(address("ann@b"), sure, upstream: "up") }
+        probe.call { $0.recordHardBounce(address("ann@b"), sure, upstream: "up") }
         #expect(probe.refusal(to: "ann@b")?.description.contains("5.1.1 No such user") == true)
-        probe.call { $0.hardBounced(address("bob@b"), words, upstream: "up") }
+        probe.call { $0.recordHardBounce(address("bob@b"), words, upstream: "up") }
         #expect(probe.refusal(to: "bob@b") == nil)
-        probe.call { $0.hardBounced(address("Bob@b"), words, upstream: "up") }
+        probe.call { $0.recordHardBounce(address("Bob@b"), words, upstream: "up") }
         #expect(probe.refusal(to: "bob@b") != nil)
-        let noted = probe.notes.compactMap { if case .suppressed(let entry) = $0 { entry.address } else { nil } }
+        let noted = probe.logEvents.compactMap { if case .suppressed(let entry) = $0 { entry.address } else { nil } }
         #expect(noted == ["ann@b", "Bob@b"])
         probe.advance(.hours(3))
         #expect(probe.refusal(to: "ann@b") == nil)
@@ -161,9 +161,9 @@ struct SuppressionTests {
         let probe = NodeProbe("up").started()
         add("ann@b", to: probe)
         let reply = Reply(550, 5, 1, 1, "No such user")
-        for _ in 0..<3 { probe.call { $0.hardBounced(address("ann@b"), reply, upstream: "up") } }
-        for _ in 0..<3 { probe.call { $0.hardBounced(address("bob@b"), reply, upstream: "up") } }
-        let noted = probe.notes.count { if case .suppressed = $0 { true } else { false } }
+        for _ in 0..<3 { probe.call { $0.recordHardBounce(address("ann@b"), reply, upstream: "up") } }
+        for _ in 0..<3 { probe.call { $0.recordHardBounce(address("bob@b"), reply, upstream: "up") } }
+        let noted = probe.logEvents.count { if case .suppressed = $0 { true } else { false } }
         #expect(noted == 1)
     }
 
@@ -174,7 +174,7 @@ struct SuppressionTests {
             $0.suppressions.hardBounces = false
         }.started()
         let reply = Reply(550, 5, 1, 1, "No such user")
-        probe.call { $0.hardBounced(address("ann@b"), reply, upstream: "up") }
+        probe.call { $0.recordHardBounce(address("ann@b"), reply, upstream: "up") }
         #expect(probe.refusal(to: "ann@b") == nil)
     }
 
@@ -183,7 +183,8 @@ struct SuppressionTests {
         let probe = NodeProbe("up").started()
         func entries(_ range: Range<Int>) -> [RecordWrite] {
             range.map {
-                Suppression(address: "u\($0)@b", cause: .hand, reason: "", by: "", at: probe.now.wall, until: nil).write
+                Suppression(address: "u\($0)@b", cause: .manual, reason: "", by: "", at: probe.now.wall, until: nil)
+                    .write
             }
         }
         probe.write(entries(0..<99_000))

@@ -46,7 +46,7 @@ struct QueueWalkTests {
         let ids = (0..<30).map { _ in probe.submit(to: "a@b.example", "b@b.example").id }
         var walk = QueueWalk(QueueFilter(), limit: 25)
         var built: [Int] = []
-        while !probe.node.look(&walk, most: 10, at: probe.now) {
+        while !probe.node.advance(&walk, most: 10, at: probe.now) {
             built.append(walk.messages.count)
             if built.count == 3 { probe.command(.cancel, ids[0]) }
         }
@@ -71,7 +71,7 @@ struct QueueWalkTests {
         let all = probe.node.list(filter, limit: 5, at: probe.now)
         #expect(all.matched == 11 && all.messages.count == 5)
         var walk = QueueWalk(filter, limit: 5)
-        while !probe.node.look(&walk, most: 7, at: probe.now) {}
+        while !probe.node.advance(&walk, most: 7, at: probe.now) {}
         let found = probe.node.found(walk)
         #expect(found.messages.map(\.id) == all.messages.map(\.id) && found.matched == all.matched)
     }

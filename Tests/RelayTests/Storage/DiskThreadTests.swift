@@ -161,7 +161,7 @@ struct DiskThreadTests {
         var jobs: [DiskThread.Job] = [
             .request(.storePromise(journal, promise, DiskMark(1))),
             .request(.write(journal, offset: 0, [1, 2], DiskMark(2))),
-            .request(.entomb(tombstone, DiskMark(3))),
+            .request(.writeTombstone(tombstone, DiskMark(3))),
         ]
         disk.thread.enqueue(&jobs)
         try await disk.until("it is buried") { $0.stored(journal) == 3 }

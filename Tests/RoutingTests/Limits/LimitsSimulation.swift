@@ -28,18 +28,18 @@ struct LimitsSimulation {
         var isStopped = false
         var version: UInt64 = 1
         var heard: [String: Known] = [:]
-        var nextPulse: Duration
+        var nextHeartbeat: Duration
         var nextRecords: Duration
         /// The nodes that this node knows to be dead.
         var provedDead: Set<String> = []
         /// Gossip received since the last heartbeat, if `looksWithPulses` is set.
         var inbox: [(node: String, key: String, value: [UInt8])] = []
 
-        init(limits: Limits, clockOffset: Int64, wallOffset: Int64, nextPulse: Duration, nextRecords: Duration) {
+        init(limits: Limits, clockOffset: Int64, wallOffset: Int64, nextHeartbeat: Duration, nextRecords: Duration) {
             self.limits = limits
             self.clockOffset = clockOffset
             self.wallOffset = wallOffset
-            self.nextPulse = nextPulse
+            self.nextHeartbeat = nextHeartbeat
             self.nextRecords = nextRecords
         }
     }
@@ -106,7 +106,7 @@ struct LimitsSimulation {
         let machine = Machine(
             limits: limits, clockOffset: Int64(random.fraction() * 1e12),
             wallOffset: Int64(random.fraction() * 400) - 200,
-            nextPulse: time + .milliseconds(Int64(random.fraction() * 250)),
+            nextHeartbeat: time + .milliseconds(Int64(random.fraction() * 250)),
             nextRecords: time)
         machine.heard[name] = Known(incarnation: incarnation, version: 1, movedAt: time)
         let now = Self.now(time, wallStart, machine)
@@ -221,7 +221,7 @@ struct LimitsSimulation {
     private mutating func turn(_ name: String) {
         guard let machine = machines[name] else { return }
         let now = Self.now(time, wallStart, machine)
-        if time >= machine.nextPulse { pulse(name, now) }
+        if time >= machine.nextHeartbeat { pulse(name, now) }
         if time >= machine.nextRecords {
             machines[name]?.nextRecords = time + .seconds(1)
             for record in machines[name]?.limits.recordsToWrite(at: now) ?? [] {
@@ -250,7 +250,7 @@ struct LimitsSimulation {
             machine.limits.absorb(from: change.node, key: change.key, value: change.value, at: now)
         }
         machine.inbox = []
-        machine.nextPulse = time + Self.pulse
+        machine.nextHeartbeat = time + Self.pulse
         for upstream in upstreams.indices {
             let waiting = endless[name]?.contains(upstream) == true ? 10_000 : due[name]?[upstream] ?? 0
             machine.limits.demand(upstream: upstream, provider: provider, due: waiting)

@@ -150,7 +150,7 @@ struct SpokenReplyTests {
         ] as [(String, String?)])
     func remoteID(_ text: String, _ expected: String?) {
         #expect(
-            SpokenReply.remoteID(ofAccepting: ArraySlice(text.utf8)).map { String(decoding: $0, as: UTF8.self) }
+            QuotedReply.remoteID(ofAccepting: ArraySlice(text.utf8)).map { String(decoding: $0, as: UTF8.self) }
                 == expected)
     }
 
@@ -165,7 +165,7 @@ struct SpokenReplyTests {
             "<a@example.com> [InternalId=\(text)] Queued mail for delivery", "OK <\(text)> [Hostname=mx.example]",
             "\(text) Message accepted for delivery",
         ] {
-            #expect(SpokenReply.remoteID(ofAccepting: ArraySlice(reply.utf8)) == id, "\(reply)")
+            #expect(QuotedReply.remoteID(ofAccepting: ArraySlice(reply.utf8)) == id, "\(reply)")
         }
     }
 
@@ -177,12 +177,12 @@ struct SpokenReplyTests {
             ("(421) 4.7.0 later", 421, "4.7.0", "later"), ("452 full", 452, nil, "full"), ("550", 550, nil, ""),
         ] as [(String, Int, String?, String)])
     func spoken(_ text: String, _ code: Int, _ enhanced: String?, _ words: String) throws {
-        let reply = try #require(SpokenReply(text.utf8))
+        let reply = try #require(QuotedReply(text.utf8))
         #expect(reply.code == code)
         #expect(reply.enhanced?.description == enhanced)
         #expect(String(decoding: reply.text, as: UTF8.self) == words)
     }
 
     @Test("words are no reply", arguments: ["", "55", "5501 x", "5.1.1 no", "no such user", "150 x"])
-    func none(_ text: String) { #expect(SpokenReply(text.utf8) == nil) }
+    func none(_ text: String) { #expect(QuotedReply(text.utf8) == nil) }
 }

@@ -108,7 +108,7 @@ package struct ContentCollector: ~Copyable, Sendable {
         } else {
             beginLine(bytes, from: start)
         }
-        noteDefects()
+        recordDefects()
         if !isRefused {
             // A trailing `.` or `. CR` is withheld until the next bytes show whether it is the final dot.
             let end = isComplete ? start : max(0, bytes.count - withheldCount)
@@ -150,7 +150,7 @@ package struct ContentCollector: ~Copyable, Sendable {
             lineEnd.withUnsafeBytes { stuff($0, into: &content) }
         }
         isComplete = true
-        noteDefects()
+        recordDefects()
     }
 
     /// The length of the unfinished line if it could be the start of the final dot's line (`.` or `. CR`); otherwise 0.
@@ -197,7 +197,7 @@ package struct ContentCollector: ~Copyable, Sendable {
     private var size: UInt64 { UInt64(Int64(octets - stuffedDots) - Int64(added)) }
 
     /// Updates `defects` and, at the end of the message, completes the summary.
-    private mutating func noteDefects() {
+    private mutating func recordDefects() {
         if carriageReturns != lines + (endsWithCR ? 1 : 0) { defects.insert(.bareLineEnding) }
         // Up to 3 octets of an unfinished line may turn out to be the final dot or a stuffing dot.
         if size > maximumSize, isComplete || size - maximumSize > 3 { defects.insert(.tooBig) }

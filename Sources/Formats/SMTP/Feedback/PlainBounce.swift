@@ -58,17 +58,17 @@ package struct PlainBounce: Hashable, Sendable {
     }
 
     /// The negative reply that begins in the first line, with its continuation lines.
-    private static func reply(in lines: ArraySlice<[UInt8]>) -> SpokenReply? {
+    private static func reply(in lines: ArraySlice<[UInt8]>) -> QuotedReply? {
         guard let line = lines.first else { return nil }
         var followsLabel = true
         for word in line.split(whereSeparator: isBlank) {
             defer { followsLabel = word.last.map(":;<>".utf8.contains) ?? false }
             guard word.count == 3 || word.dropFirst(3).first == UInt8(ascii: "-"),
-                let start = SpokenReply(line[word.startIndex...].prefix(32)), start.code >= 400,
+                let start = QuotedReply(line[word.startIndex...].prefix(32)), start.code >= 400,
                 followsLabel || start.enhanced != nil
             else { continue }
             let continuation = lines.dropFirst().prefix(8).prefix { !$0.isEmpty && addresses(in: $0).isEmpty }
-            return SpokenReply(oneLine([Array(line[word.startIndex...])] + continuation))
+            return QuotedReply(oneLine([Array(line[word.startIndex...])] + continuation))
         }
         return nil
     }
@@ -79,7 +79,7 @@ package struct PlainBounce: Hashable, Sendable {
 }
 
 extension ReceivedReport.Recipient {
-    fileprivate mutating func adopt(_ reply: SpokenReply) {
+    fileprivate mutating func adopt(_ reply: QuotedReply) {
         if code == nil { (code, status, text) = (reply.code, reply.enhanced, reply.text) }
     }
 }

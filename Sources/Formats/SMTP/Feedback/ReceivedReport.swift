@@ -145,7 +145,7 @@ package struct ReceivedReport: Hashable, Sendable {
         let isSMTP = diagnostic.lowercased().hasPrefix("smtp")
         let words = Array(untyped(diagnostic).utf8.characterSafePrefix(1024))
         recipient.text = words
-        guard isSMTP, let spoken = SpokenReply(words) else { return }
+        guard isSMTP, let spoken = QuotedReply(words) else { return }
         recipient.code = spoken.code
         if let enhanced = spoken.enhanced { recipient.status = enhanced }
         recipient.text = spoken.text

@@ -164,7 +164,7 @@ struct StatusText {
             lines += summary.dropFirst().map { "   \($0)" }
             var parts = [("it says", problem.says ?? ""), ("effect ", problem.effect)]
             parts += (problem.includes ?? []).compactMap(\.asEffect).map { ("       ", $0) }
-            parts += [("baton  ", problem.baton), ("you    ", problem.you)]
+            parts += [("baton  ", problem.automaticAction), ("you    ", problem.remedy)]
             for (label, text) in parts where !text.isEmpty {
                 for (index, part) in folded(text, TextTable.width - 12).enumerated() {
                     lines.append("   \(index == 0 ? label : "       ")  \(printable(part))")

@@ -4,7 +4,7 @@ internal import Primitives
 /// Reads a secret from the first line of standard input. On a terminal it prompts, and hides what is typed.
 ///
 /// - Parameter isRepeated: On a terminal, prompts twice to catch typing errors.
-func readSecret(_ name: String, isRepeated: Bool = false) throws(CommandFailure) -> String {
+func readSecret(_ name: String, interceptRepeat: Bool = false) throws(CommandFailure) -> String {
     func line() throws(CommandFailure) -> String {
         let line = readLine() ?? ""
         // Windows tools may save the secret as UTF-16, which contains NUL bytes, or with a byte order mark.
@@ -24,7 +24,7 @@ func readSecret(_ name: String, isRepeated: Bool = false) throws(CommandFailure)
     defer { tcsetattr(STDIN_FILENO, TCSAFLUSH, &terminal) }
     Output.error("Enter the \(name): ")
     let secret = try line()
-    guard isRepeated else { return secret }
+    guard interceptRepeat else { return secret }
     Output.error("Repeat the \(name): ")
     guard try line() == secret else { throw CommandFailure("the \(name)s do not match") }
     return secret

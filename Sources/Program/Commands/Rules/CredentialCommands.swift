@@ -128,7 +128,7 @@ enum CredentialCommands: String {
         }
         switch self {
         case .key: request.key = try readSecret("existing key")
-        case .user: request.password = try readSecret("password", isRepeated: true)
+        case .user: request.password = try readSecret("password", interceptRepeat: true)
         }
         return request
     }

@@ -70,7 +70,7 @@ private func hash(_ arguments: Arguments) async throws -> Int32 {
     if let wrong = senders.first(where: { !UsersFile.isSender($0) }) {
         throw UsageError("--sender: expected an address, a domain, or * for any, got \(wrong)")
     }
-    let password = try readSecret("password", isRepeated: true)
+    let password = try readSecret("password", interceptRepeat: true)
     if let problem = UsersFile.problem(ofPassword: password) { throw CommandFailure(problem) }
     guard let stored = StoredPassword(password, salt: randomBytes(16)) else {
         throw CommandFailure(

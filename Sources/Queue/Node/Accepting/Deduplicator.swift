@@ -8,13 +8,13 @@ struct Deduplicator: Sendable {
     var accepts = RecentAccepts()
     var reports = AcceptReports()
     var repeats: WaitingRepeats
-    var suspects = Suspects()
+    var suspects = PossibleDuplicates()
     var keys: KeyLookups
     let startedAt: Instant
     private let layout = AddressOnly()
 
     /// A peer that is silent for this many eighths of a lease may have left clients without a reply.
-    private static let silentParts = 3
+    private static let silentEighthsOfLease = 3
 
     init(me: ReplicaID, at now: Instant) {
         repeats = WaitingRepeats(at: now)
@@ -37,20 +37,20 @@ struct Deduplicator: Sendable {
         _ record: AcceptRecord, endingAt end: UInt64, in id: JournalID, isDoubted: Bool = false,
         _ journals: inout JournalTable, _ versions: ClusterVersion, _ turn: Turn
     ) -> Bool {
-        guard let fingerprint = record.fingerprint, let accepter = journals.noteAccept(endingAt: end, in: id) else {
+        guard let fingerprint = record.fingerprint, let accepter = journals.recordAccept(endingAt: end, in: id) else {
             return false
         }
         let age = min(max(.zero, turn.now.wall - record.time), RecentAccepts.memory)
         let entry = RecentAccepts.Entry(
             fingerprint: fingerprint, id: record.id, journal: id, end: end, at: turn.now.instant + (.zero - age))
-        accepts.note(entry, by: accepter, isDoubted: isDoubted)
+        accepts.record(entry, by: accepter, isDoubted: isDoubted)
         guard age < RecentAccepts.memory, versions.mayWrite(4), !turn.has(.twinUnlisted) else { return false }
         return accepts.twins.add(entry, messageID: record.messageIDField)
     }
 
     /// Forgets the accepts that were truncated from this node's copy of a journal.
     mutating func forgetAccepts(of id: JournalID, beyond end: UInt64, _ journals: inout JournalTable) {
-        guard let held = journals[id], held.notedUpTo > end else { return }
+        guard let held = journals[id], held.recordedAcceptsEnd > end else { return }
         journals[id]?.recordAccepts(upTo: end)
         accepts.cut(id, to: end)
     }
@@ -60,7 +60,7 @@ struct Deduplicator: Sendable {
     mutating func tick(_ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn) {
         for peer in accepts.trusted where peer != cluster.settings.me {
             let silence = cluster.gossip.silence(of: peer, at: turn.now.instant)
-            guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silentParts }) ?? true else { continue }
+            guard silence.map({ $0 > cluster.settings.lease / 8 * Self.silentEighthsOfLease }) ?? true else { continue }
             accepts.doubt(peer)
             reportAcceptsOfSilent(peer, journals, cluster, &turn)
         }

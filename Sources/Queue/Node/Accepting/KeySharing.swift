@@ -17,9 +17,9 @@ extension Deduplicator {
         _ turn: inout Turn
     ) {
         let (taken, journal) = (
-            TakenMessage(fingerprint: key, id: queue[message].id, age: .zero), queue[message].journal
+            ConfirmedAccept(fingerprint: key, id: queue[message].id, age: .zero), queue[message].journal
         )
-        accepts.noteCommitted(taken.id, by: key)
+        accepts.recordCommit(taken.id, by: key)
         guard keys.isEnabled else {
             return send([taken], takenIn: journal, to: acceptReportPeers(cluster), cluster, &turn)
         }
@@ -44,7 +44,7 @@ extension Deduplicator {
         guard let entry = accepts.first(key, at: turn.now.instant), isCommitted(entry, journals, cluster) else {
             return turn.send(.unknownKey(key), to: peer)
         }
-        turn.send(.taken(entry.journal, [TakenMessage(entry, at: turn.now.instant)]), to: peer)
+        turn.send(.taken(entry.journal, [ConfirmedAccept(entry, at: turn.now.instant)]), to: peer)
     }
 
     /// Follows changes of the members, and returns the home nodes that are gone.
@@ -71,14 +71,15 @@ extension Deduplicator {
     private func copyKeysToNewHomes(
         since old: KeyDirectory, _ journals: JournalTable, _ cluster: ClusterNode, _ turn: inout Turn
     ) {
-        var copies: [ReplicaID: [JournalID: [TakenMessage]]] = [:]
+        var copies: [ReplicaID: [JournalID: [ConfirmedAccept]]] = [:]
         let keys = accepts.counted(RecentAccepts.memory, at: turn.now.instant) {
             $0.fingerprint.kind == .key
         }
         for entry in keys {
             for home in self.keys.newHomes(of: entry.fingerprint, since: old)
             where isCommitted(entry, journals, cluster) {
-                copies[home, default: [:]][entry.journal, default: []].append(TakenMessage(entry, at: turn.now.instant))
+                copies[home, default: [:]][entry.journal, default: []].append(
+                    ConfirmedAccept(entry, at: turn.now.instant))
             }
         }
         for (home, journals) in copies.sorted(by: { $0.key < $1.key }) {

@@ -48,13 +48,13 @@ extension Deduplicator {
     /// After a takeover, confirms the journal's recent accepts to the other nodes.
     func confirmAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
         let last = accepts.counted(RecentAccepts.memory, at: turn.now.instant) { $0.journal == id }
-        let messages = last.suffix(Node.maximumReportedAccepts).map { TakenMessage($0, at: turn.now.instant) }
+        let messages = last.suffix(Node.maximumReportedAccepts).map { ConfirmedAccept($0, at: turn.now.instant) }
         send(messages, takenIn: id, to: acceptReportPeers(cluster), cluster, &turn)
     }
 
     /// Sends confirmed accepts to the nodes without a copy of the journal. The others read them from their copies.
     func send(
-        _ messages: [TakenMessage], takenIn id: JournalID, to others: [ReplicaID], _ cluster: ClusterNode,
+        _ messages: [ConfirmedAccept], takenIn id: JournalID, to others: [ReplicaID], _ cluster: ClusterNode,
         _ turn: inout Turn
     ) {
         guard !messages.isEmpty, let replicas = cluster.journals[id]?.replicas else { return }
@@ -65,7 +65,7 @@ extension Deduplicator {
 
     func send(_ others: [ReplicaID], of entries: [RecentAccepts.Entry], by accepter: ReplicaID, _ turn: inout Turn) {
         let fingerprints = entries.suffix(Node.maximumReportedAccepts).map(\.fingerprint)
-        for other in others { turn.send(.maybeTaken(fingerprints, by: accepter), to: other) }
+        for other in others { turn.send(.possibleAccepts(fingerprints, by: accepter), to: other) }
     }
 
     mutating func acceptsReported(
@@ -73,7 +73,7 @@ extension Deduplicator {
         _ cluster: ClusterNode, _ turn: inout Turn
     ) {
         // Keep the fingerprints for two leases: by then another node has taken over the accepter's journals.
-        accepts.hear(of: fingerprints, at: turn.now.instant, until: turn.now.instant + cluster.settings.lease * 2)
+        accepts.absorb(of: fingerprints, at: turn.now.instant, until: turn.now.instant + cluster.settings.lease * 2)
         reports.recordReport(on: accepter, from: peer, at: turn.now.instant)
         reportAcceptsOfLost(accepter, journals, cluster, &turn)
     }
@@ -95,14 +95,15 @@ extension Deduplicator {
 
     /// Whether another node may still have to report accepts of a lost node to this one.
     mutating func awaitsAcceptReports(at now: Now, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
-        if !reports.unsettled.isEmpty, hasUnsettledJournals(journals, cluster, now) { return true }
+        if !reports.unsettled.isEmpty, reviewUnsettledJournals(journals, cluster, now) { return true }
         return reports.hasLostPeers
             && reports.awaitsReport(from: acceptReportPeers(cluster), at: now.instant)
     }
 
     /// Whether a journal in `unsettled` still awaits a takeover. After a full cluster outage, the last accepts of a node that
     /// starts late are only on its own disk. A takeover either copies them here or discards them.
-    private mutating func hasUnsettledJournals(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool {
+    private mutating func reviewUnsettledJournals(_ journals: JournalTable, _ cluster: ClusterNode, _ now: Now) -> Bool
+    {
         let isOverdue = now.instant - startedAt > cluster.settings.lease * 2
         for id in reports.unsettled {
             let awaitsTakeover = journals[id]?.isSealed == false && cluster.journals[id]?.hasSameOwner == false

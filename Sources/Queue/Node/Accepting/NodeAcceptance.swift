@@ -10,13 +10,15 @@ extension Node {
 
     /// Nil if the node can accept mail now; otherwise the 4xx reply to MAIL or to the final dot.
     package mutating func admission(at now: Now) -> Reply? {
-        state == .draining || state == .drained ? configuration.drainingReply : room()
+        state == .draining || state == .drained ? configuration.drainingReply : capacityRefusal()
     }
 
     /// Like `admission`, for a message whose MAIL command was accepted. Such a message may finish during a drain.
-    private mutating func roomForRest() -> Reply? { state == .drained ? configuration.drainingReply : room() }
+    private mutating func refusalOfContent() -> Reply? {
+        state == .drained ? configuration.drainingReply : capacityRefusal()
+    }
 
-    private mutating func room() -> Reply? {
+    private mutating func capacityRefusal() -> Reply? {
         if configuration.upstreams.isEmpty {
             return Reply(451, 4, 3, 5, "No upstream is configured: add one with baton setup")
         }
@@ -42,7 +44,7 @@ extension Node {
 
     /// Starts receiving a large message. Returns nil if no mail can be accepted now.
     package mutating func beginStream(at now: Now) -> StreamID? {
-        guard roomForRest() == nil, let current = journals.current else { return nil }
+        guard refusalOfContent() == nil, let current = journals.current else { return nil }
         let stream = arrivals.begin(in: current)
         journals[current]?.beginStream()
         return stream
@@ -71,19 +73,20 @@ extension Node {
     }
 
     mutating func submitted(_ ticket: Ticket, _ submission: Submission) {
-        if let refusal = roomForRest() ?? rules.suspensionReply(for: submission, now) ?? submission.recipientCountReply
+        if let refusal = refusalOfContent() ?? rules.suspensionReply(for: submission, now)
+            ?? submission.recipientCountReply
         {
             if case .streamed(let stream) = submission.content { streamAborted(stream) }
             turn.emit(.answer(ticket, .refused(refusal)))
             return
         }
         if duplicates.beginKeyLookup(ticket, submission, &turn) { return }
-        if !isRepeated(ticket, submission) { accept(ticket, submission) }
+        if !interceptRepeat(ticket, submission) { accept(ticket, submission) }
     }
 
     mutating func accept(_ ticket: Ticket, _ submission: Submission) {
         // Check again, because the node may have lost its journal while the submission waited.
-        if let refusal = roomForRest() {
+        if let refusal = refusalOfContent() {
             if case .streamed(let stream) = submission.content { streamAborted(stream) }
             turn.emit(.answer(ticket, .refused(refusal)))
             return
@@ -144,8 +147,8 @@ extension Node {
         else { return try acceptInPieces(&record, prefix: prefix, content: content, in: id) }
         let run = ContentPiece(ofLast: prefix.count + content.count, before: end)
         let key = insert(Message(record, in: id, runs: [run], frame: frame, at: now), record)
-        journals.follow(id, by: .accepted(key, since: now.instant, Note.Accepted(record)))
-        journals.noteAccept(of: key, in: id)
+        journals.follow(id, by: .accepted(key, since: now.instant, LogEvent.Accepted(record)))
+        journals.recordAccept(of: key, in: id)
         return key
     }
 
@@ -182,7 +185,7 @@ extension Node {
             throw error
         }
         let key = insert(Message(record, in: id, runs: pieces, frame: journals.end(of: id), at: now), record)
-        journals.append(.accept(record), to: id, then: .accepted(key, since: now.instant, Note.Accepted(record)))
+        journals.append(.accept(record), to: id, then: .accepted(key, since: now.instant, LogEvent.Accepted(record)))
         return key
     }
 
@@ -197,7 +200,7 @@ extension Node {
         return key
     }
 
-    mutating func acceptCommitted(_ key: MessageKey, since: Instant, _ note: Note.Accepted) {
+    mutating func acceptCommitted(_ key: MessageKey, since: Instant, _ logEvent: LogEvent.Accepted) {
         guard queue.contains(key) else { return }
         let mark = Activity.begin("acceptance", of: queue[key].id)
         defer { mark.end() }
@@ -211,9 +214,9 @@ extension Node {
         }
         let offset = queue[key].offset
         journals.withAnswered(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
-        if let name = note.key { duplicates.announce(name, of: key, queue, cluster, &turn) }
+        if let name = logEvent.key { duplicates.announce(name, of: key, queue, cluster, &turn) }
         arrivals.dropCommitted(queue)
-        turn.log(.accepted(note, took: now.instant - since))
+        turn.log(.accepted(logEvent, took: now.instant - since))
         // A message salvaged from a damaged journal may have been delivered by an attempt whose frame was lost.
         if queue[key].isUncertain {
             markOpenAttempts(of: key)

@@ -17,7 +17,7 @@ extension Node {
     }
 
     mutating func endKeyLookup(_ key: Fingerprint) {
-        for (ticket, submission) in duplicates.keys.end(key) where !isRepeated(ticket, submission) {
+        for (ticket, submission) in duplicates.keys.end(key) where !interceptRepeat(ticket, submission) {
             accept(ticket, submission)
         }
     }

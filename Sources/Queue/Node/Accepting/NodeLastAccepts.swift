@@ -25,7 +25,7 @@ extension Node {
 
     // MARK: Receiving reports
 
-    mutating func acceptsConfirmed(_ messages: [TakenMessage], in journal: JournalID) {
+    mutating func acceptsConfirmed(_ messages: [ConfirmedAccept], in journal: JournalID) {
         for message in messages {
             duplicates.accepts.count(
                 RecentAccepts.Entry(
@@ -37,7 +37,7 @@ extension Node {
 
 }
 
-extension TakenMessage {
+extension ConfirmedAccept {
     init(_ entry: RecentAccepts.Entry, at now: Instant) {
         self.init(fingerprint: entry.fingerprint, id: entry.id, age: max(.zero, now - entry.at))
     }

@@ -88,7 +88,7 @@ extension Node {
 
     /// Requires a fully read journal, so that the cursor is known, and a committed takeover, so that the cursor is final.
     private func mayProduce(into id: JournalID) -> Bool {
-        state == .serving && journals.hasProducer(id) && cluster.isActive(id) && !journals.isScanned(id)
+        state == .serving && journals.hasProducer(id) && cluster.isActive(id) && !journals.isBeingScanned(id)
             && !transfers.isPaused(id)
     }
 
@@ -99,7 +99,7 @@ extension Node {
         if let refusal = refusal(of: request) { return turn.emit(.recorded(ticket, refused: refusal)) }
         switch request {
         case .open(let id, let cursor):
-            guard let replicas = replicasOfNext(now) else {
+            guard let replicas = replicasForNewJournal(now) else {
                 return turn.emit(.recorded(ticket, refused: "Too few cluster nodes are reachable"))
             }
             journals.add(id)

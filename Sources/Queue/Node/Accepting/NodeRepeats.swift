@@ -10,7 +10,7 @@ extension Node {
 
     /// Returns true if the submission may repeat an accepted message. The submission is then answered with the original's id, or
     /// waits until it is known whether the original was committed.
-    mutating func isRepeated(_ ticket: Ticket, _ submission: Submission) -> Bool {
+    mutating func interceptRepeat(_ ticket: Ticket, _ submission: Submission) -> Bool {
         guard let fingerprint = submission.fingerprint else { return false }
         if let first = duplicates.accepts.first(fingerprint, at: now.instant) {
             if duplicates.isCommitted(first, journals, cluster) {

@@ -45,7 +45,7 @@ struct RecentAccepts: Sendable {
         return accepters.count - 1
     }
 
-    mutating func note(_ entry: Entry, by accepter: Int, isDoubted: Bool) {
+    mutating func record(_ entry: Entry, by accepter: Int, isDoubted: Bool) {
         if isDoubted || entry.fingerprint.kind == .key || isHeardOf(entry.fingerprint, at: entry.at) {
             return count(entry)
         }
@@ -91,7 +91,7 @@ struct RecentAccepts: Sendable {
         now < heardUntil && heard.contains(fingerprint)
     }
 
-    mutating func hear(of fingerprints: [Fingerprint], at now: Instant, until: Instant) {
+    mutating func absorb(of fingerprints: [Fingerprint], at now: Instant, until: Instant) {
         if fingerprints.isEmpty { return }
         if now >= heardUntil || heard.count > RecentAccepts.limit { heard = [] }
         heard.formUnion(fingerprints)
@@ -159,7 +159,7 @@ struct RecentAccepts: Sendable {
         for entry in gone { twins.forget(entry) }
     }
 
-    mutating func noteCommitted(_ id: MessageID, by fingerprint: Fingerprint) {
+    mutating func recordCommit(_ id: MessageID, by fingerprint: Fingerprint) {
         if counting[fingerprint]?.id == id { counting[fingerprint]?.isKnownCommitted = true }
     }
 
@@ -171,7 +171,7 @@ struct RecentAccepts: Sendable {
             _ = order.popFirst()
             if counting[oldest.fingerprint]?.id == oldest.id { counting[oldest.fingerprint] = nil }
         }
-        if entry.isKnownCommitted { noteCommitted(entry.id, by: entry.fingerprint) }
+        if entry.isKnownCommitted { recordCommit(entry.id, by: entry.fingerprint) }
         // Keep the first entry, because resubmissions must get the original's id.
         guard counting[entry.fingerprint] == nil else { return }
         counting[entry.fingerprint] = entry

@@ -11,17 +11,17 @@ extension Outbound {
 
     /// Applies a concurrency limit that the results report, if any. Returns the recipients to retry within this try.
     mutating func applyConcurrencyLimit(
-        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, on id: ConnectionID,
+        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.Assignment, on id: ConnectionID,
         _ source: LaneConnection.Source, _ queue: inout MessageQueue, _ router: inout Router,
         _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ turn: inout Turn
     ) -> [UInt32] {
-        let (job, lane) = (handed.job, source.lane)
+        let (job, lane) = (assignment.job, source.lane)
         // A closure would copy the router for each recipient.
         var rejected: [UInt32] = []
-        for (recipient, result) in zip(handed.recipients, results) {
+        for (recipient, result) in zip(assignment.recipients, results) {
             guard let reply = result.reply, !reply.isSuccess else { continue }
             let meaning = router.classify(
-                reply, at: result.stage, handed.provider, queue.jobs[job].message, recipient, queue, configuration)
+                reply, at: result.stage, assignment.provider, queue.jobs[job].message, recipient, queue, configuration)
             if meaning.against == .concurrency { rejected.append(recipient) }
         }
         guard !rejected.isEmpty else { return [] }

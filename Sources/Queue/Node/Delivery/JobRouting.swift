@@ -146,13 +146,14 @@ extension Router {
 
     /// Records which sender was rejected, so that the resulting slowdown does not affect other senders.
     mutating func recordRefusal(
-        _ handed: LaneConnection.Handed, by lane: Int, _ queue: borrowing MessageQueue, _ now: Now
+        _ assignment: LaneConnection.Assignment, by lane: Int, _ queue: borrowing MessageQueue, _ now: Now
     ) {
-        let key = queue.jobs[handed.job].message
+        let key = queue.jobs[assignment.job].message
         let sender = queue[key].senderKey
         monitor.recordRefusal(of: sender, at: .upstream(lane), now.instant)
-        for recipient in handed.recipients {
-            monitor.recordRefusal(of: sender, at: queue.refusalPlace(of: key, recipient, handed.provider), now.instant)
+        for recipient in assignment.recipients {
+            monitor.recordRefusal(
+                of: sender, at: queue.refusalPlace(of: key, recipient, assignment.provider), now.instant)
         }
     }
 

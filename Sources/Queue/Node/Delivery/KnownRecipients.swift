@@ -26,7 +26,7 @@ struct KnownRecipients: Sendable {
     static let capacity = 1 << 19
     /// How long a delivery is remembered: long enough to span two issues of a monthly newsletter.
     static let memory = Duration.days(35)
-    private static let ways = 4
+    private static let slotsPerBucket = 4
     private static let pageSize = 256
 
     /// Allocated on first use.
@@ -68,10 +68,10 @@ struct KnownRecipients: Sendable {
 
         init(_ address: [UInt8]) {
             let hash = nameKey(address)
-            let first = Int(hash >> 32) % (capacity / ways) * ways
+            let first = Int(hash >> 32) % (capacity / slotsPerBucket) * slotsPerBucket
             fingerprint = UInt32(truncatingIfNeeded: hash) | 1
             page = first / pageSize
-            slots = first % pageSize..<first % pageSize + ways
+            slots = first % pageSize..<first % pageSize + slotsPerBucket
         }
     }
 

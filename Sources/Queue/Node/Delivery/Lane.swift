@@ -230,9 +230,9 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// Makes all jobs that wait for limits due for another check, because the limits may have changed.
-    mutating func askLimits(at now: Instant) {
+    mutating func recheckLimits(at now: Instant) {
         for index in paced.indices { paced[index].until = now }
-        if isDirect { sites.turns.askLimits(at: now) }
+        if isDirect { sites.turns.recheckLimits(at: now) }
     }
 
     /// The earliest time at which a limit is checked again.
@@ -330,7 +330,7 @@ struct Lane: ~Copyable, Sendable {
     mutating func recordLackOfQuota(for provider: ProviderID, at now: Instant) { lackedQuota = (provider, now) }
     mutating func countLateFailure(at now: Instant) { recent.add(.failedLate, at: now) }
 
-    mutating func count(_ status: Note.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
+    mutating func count(_ status: LogEvent.Result.Status, as kind: RecentCounts.Kind, at now: Instant) {
         recent.add(kind, at: now)
         totals.add(status)
     }

@@ -5,7 +5,7 @@ internal import SMTP
 /// A connection to an upstream, as the node sees it.
 struct LaneConnection: Sendable {
     /// A transaction that was assigned to the connection.
-    struct Handed: Sendable {
+    struct Assignment: Sendable {
         let id: UInt64
         let job: JobKey
         let attempt: UInt32
@@ -56,9 +56,9 @@ struct LaneConnection: Sendable {
     var messageLimit = Int.max
     /// Whether the connection uses TLS with a verified certificate.
     var isVerified = false
-    var current: Handed?
+    var current: Assignment?
     /// The transaction that is pipelined behind the final dot of `current`.
-    var next: Handed?
+    var next: Assignment?
     var used = 0
     var idleSince: Instant
     /// When the last transaction ended, or the current one last made progress.
@@ -73,10 +73,12 @@ struct LaneConnection: Sendable {
 }
 
 extension LaneConnection {
-    var assignments: [Handed] { [current, next].compactMap { $0 } }
+    var assignments: [Assignment] { [current, next].compactMap { $0 } }
 
-    mutating func takeCurrent(_ transaction: UInt64) -> Handed? { current?.id == transaction ? current.take() : nil }
-    mutating func takeNext(_ transaction: UInt64) -> Handed? { next?.id == transaction ? next.take() : nil }
+    mutating func takeCurrent(_ transaction: UInt64) -> Assignment? {
+        current?.id == transaction ? current.take() : nil
+    }
+    mutating func takeNext(_ transaction: UInt64) -> Assignment? { next?.id == transaction ? next.take() : nil }
     mutating func recordStall(_ reply: Reply) { current?.stall = reply }
     mutating func endProbe() { probed = nil }
 

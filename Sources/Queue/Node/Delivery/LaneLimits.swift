@@ -58,7 +58,7 @@ extension Lane {
     }
 
     mutating func reserve(_ key: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now)
-        -> Limits.Taken
+        -> Limits.Reservation
     {
         let taken = router.limits.reserve(
             upstream: index, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, queue),

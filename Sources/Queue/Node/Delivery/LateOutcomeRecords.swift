@@ -35,7 +35,7 @@ struct Orphan: Sendable {
     /// Whether a reply denies this node access, as by demanding a login. That does not reject the message, which is
     /// retried.
     private func isAboutAccess(_ reply: Reply, at stage: Stage, _ classifier: ReplyClassifier) -> Bool {
-        reply.speaksOfUpstream(at: stage) || reply.deniesClientHost
+        reply.concernsUpstream(at: stage) || reply.deniesClientHost
             || classifier.classify(reply, at: stage, provider: nil).against.deniesAccess
     }
 }

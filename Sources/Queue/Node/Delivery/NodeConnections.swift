@@ -72,23 +72,23 @@ extension Node {
             waits.destinations.recordUpstreamFailure(outbound.unreachableReply(lane, router), at: now.wall)
         }
         waits.stalled.beginPass(failed: 1 << Router.Mask(lane))
-        attendStalled()
+        reviewStalledMessages()
     }
 
     mutating func connectionClosed(_ id: ConnectionID) {
         guard let connection = outbound.connection(id) else { return }
         let lane = connection.lane
         outbound.remove(id, &queue, &router, now)
-        for handed in connection.assignments {
-            endStale(handed, connection.source, "the upstream closed the idle connection")
+        for assignment in connection.assignments {
+            endStale(assignment, connection.source, "the upstream closed the idle connection")
         }
         pump(lane)
     }
 
     /// Ends a transaction that the upstream never saw, so that another connection takes its job.
-    mutating func endStale(_ handed: LaneConnection.Handed, _ source: LaneConnection.Source, _ reason: String) {
+    mutating func endStale(_ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, _ reason: String) {
         let result = SMTP.RecipientResult(.notSent(.connectionLost(reason), nil), at: .mail)
-        settle(handed, source, results: Array(repeating: result, count: handed.recipients.count), isStale: true)
+        settle(assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
     }
 
     mutating func dotSent(_ id: ConnectionID) {

@@ -71,7 +71,7 @@ extension Node {
             defer { mark.end() }
             if !router.monitor.refusedSenders.isEmpty, !outbound.lanes[lane].isDirect,
                 movedToRetries < Node.maximumMovedToRetries,
-                outbound.movesToRetries(key, lane, &queue, &router, now)
+                outbound.moveToRetriesIfRefused(key, lane, &queue, &router, now)
             {
                 movedToRetries += 1
                 continue
@@ -142,7 +142,7 @@ extension Node {
         }
         guard let current = outbound.connections[id.key].takeCurrent(result.id) else { return }
         let wasPipelined = outbound.connections[id.key].next?.isAhead == false
-        let stranded = outbound.moveOn(
+        let stranded = outbound.advanceConnection(
             from: current, on: id, isUsable: result.connectionUsable, mayIdle: state == .serving, &queue, &router, &turn
         )
         settle(current, source, results: result.recipients, isStale: result.staleConnection)

@@ -91,7 +91,7 @@ extension Node {
                 !queue[key].recipients[recipient].failedUpstreams.contains(record.upstream)
             else { continue }
             if case .busy(let job) = queue[key].recipients[recipient].state,
-                !outbound.withdrawWhole(job, of: key, &queue, &router, &waits, now)
+                !outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now)
             {
                 continue
             }

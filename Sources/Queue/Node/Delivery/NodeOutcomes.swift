@@ -95,13 +95,13 @@ extension Node {
             rest = rest.dropFirst(chunk.count)
             writeOutcome(
                 settlement, chunk, wait: wait, original: original, isWhole: &isWhole,
-                asker: rest.isEmpty ? settlement.asker : nil)
+                pendingAnswer: rest.isEmpty ? settlement.pendingAnswer : nil)
         }
     }
 
     private mutating func writeOutcome(
         _ settlement: Settlement, _ chunk: ArraySlice<(recipient: UInt32, verdict: Verdict)>, wait: Duration,
-        original: [UInt8], isWhole: inout Bool, asker: Asker?
+        original: [UInt8], isWhole: inout Bool, pendingAnswer: PendingAnswer?
     ) {
         let key = settlement.message
         var record = OutcomeRecord(
@@ -123,7 +123,7 @@ extension Node {
             let run = ContentPiece(ofLast: content.count, before: end)
             noticeKey = insert(Message(notice, in: journal, runs: [run], at: now), notice)
         }
-        journals.follow(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, asker))
+        journals.follow(journal, by: .outcome(key, record, settlement.facts, notice: noticeKey, pendingAnswer))
     }
 
     private mutating func continueOrEndJob(_ settlement: Settlement) {
@@ -156,13 +156,14 @@ extension Node {
     // MARK: Committed
 
     mutating func outcomeCommitted(
-        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts, notice: MessageKey?, _ asker: Asker?
+        _ key: MessageKey, _ record: OutcomeRecord, _ facts: DeliveryFacts, notice: MessageKey?,
+        _ pendingAnswer: PendingAnswer?
     ) {
         let mark = Activity.begin("delivery", of: record.message)
         defer { mark.end() }
         queue[key].countCommittedFrame()
         if journals.isReclaimed(queue[key].journal), record.results.contains(where: { $0.status == .delivered }) {
-            noteReclaimed(queue[key].journal)
+            logFirstDelivery(queue[key].journal)
         }
         let lane = outbound.lanes.index(of: record.upstream)
         var delivered: Int?
@@ -188,9 +189,9 @@ extension Node {
         } else if let rejection {
             flow.countRejection(of: key, rejection, queue, now)
         }
-        if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
+        if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, pendingAnswer.answer)) }
         if let notice, let accept = record.notice {
-            acceptCommitted(notice, since: now.instant, Note.Accepted(accept))
+            acceptCommitted(notice, since: now.instant, LogEvent.Accepted(accept))
         }
         removeIfFinished(key)
     }

@@ -36,7 +36,7 @@ extension Node {
             of: address, reply, provider, named: name, submitted: submitted, isOutage: isOutage, now)
         if finding == .newOutage { beginOutage(at: name, reply) }
         guard finding == .unknownUser else { return false }
-        hardBounced(
+        recordHardBounce(
             address, reply, upstream: upstream, user: user, isConfirmed: isConfirmed,
             expiry: isOutage ? min(Node.suppressionDuringOutage, configuration.suppressions.expiry) : nil)
         return true

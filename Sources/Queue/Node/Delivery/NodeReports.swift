@@ -26,7 +26,7 @@ extension Node {
         let entries = settlement.reportEntries(for: verdicts, queue[key], now)
         guard !entries.isEmpty else { return nil }
         if entries.contains(where: { $0.cause == .delayed }) { queue[key].markWarned() }
-        guard mayReport(to: sender, on: queue[key].id) else { return nil }
+        guard reserveReport(to: sender, on: queue[key].id) else { return nil }
         let route = settlement.job.flatMap { router.lifetime(route: queue.jobs[$0].route) }
         let id = MessageID(identifiers.next(at: now.wall))
         var report = DeliveryReport(
@@ -52,10 +52,10 @@ extension Node {
     package static let signaturesPerTurn = 100
 
     /// Applies `bounces.rate`, which protects the victims of forged senders from a flood of reports.
-    private mutating func mayReport(to sender: Address, on message: MessageID) -> Bool {
+    private mutating func reserveReport(to sender: Address, on message: MessageID) -> Bool {
         guard let rate = configuration.bounces.rate else { return true }
         let name = String(decoding: sender.localPart, as: UTF8.self)
-        let client = ClientBook.Client.reported(name + "@" + sender.domainKey)
+        let client = ClientUsage.Client.reported(name + "@" + sender.domainKey)
         guard clients.reserve(.reports, of: client, within: [rate], at: now.wall) != nil else { return true }
         statistics.count(\.bouncesDropped)
         turn.log(

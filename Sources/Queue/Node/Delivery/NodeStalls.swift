@@ -27,13 +27,13 @@ extension Node {
         let lane = connection.lane
         outbound.lanes[lane].pool.removePipelinable(id)
         guard !router.monitor.authoritative.has(upstream: lane) else { return }
-        if let next = connection.next, outbound.leavesStalled(lane, next.job, &queue, &router, &random, now),
+        if let next = connection.next, outbound.avoidStalledUpstream(lane, next.job, &queue, &router, &random, now),
             current.isDotSent
         {
             abort(next.id, on: id)
         }
         guard current.stall == nil, outbound.isTooLate(current, on: connection, queue, router, now),
-            outbound.leavesStalled(lane, current.job, &queue, &router, &random, now)
+            outbound.avoidStalledUpstream(lane, current.job, &queue, &router, &random, now)
         else { return }
         let reply = Reply(
             451, 4, 4, 2, "Baton got no reply \(current.isDotSent ? "to the final dot " : "")within \(wait.short)")

@@ -9,52 +9,55 @@ internal import SMTP
 extension Node {
     /// Ends one transaction: gives its recipients their verdicts, or continues the job on another upstream or connection.
     mutating func settle(
-        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult], isStale: Bool
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
+        isStale: Bool
     ) {
         let lane = source.lane
-        let transaction = outbound.endTransaction(handed, source, results: results, isStale: isStale, &router, now)
+        let transaction = outbound.endTransaction(assignment, source, results: results, isStale: isStale, &router, now)
         if let orphan = transaction?.orphan {
             return orphanEnded(orphan, results, source)
         }
-        guard queue.jobs.contains(handed.job) else { return }
-        let key = queue.jobs[handed.job].message
+        guard queue.jobs.contains(assignment.job) else { return }
+        let key = queue.jobs[assignment.job].message
         let mark = Activity.begin("delivery", of: queue[key].id)
         defer { mark.end() }
         // A job is retried once after a dead connection without counting a failure; a second dead connection counts as a rejection.
         // A transaction that was only queued behind another does not use up that retry.
-        let isStale = isStale && (handed.isAhead || !queue.jobs[handed.job].hadStaleConnection)
-        if isStale, !handed.isAhead {
-            queue.jobs[handed.job].requireFreshConnection()
+        let isStale = isStale && (assignment.isAhead || !queue.jobs[assignment.job].hadStaleConnection)
+        if isStale, !assignment.isAhead {
+            queue.jobs[assignment.job].requireFreshConnection()
         }
         var settlement = Settlement(
-            message: key, job: handed.job, attempt: handed.attempt, upstream: outbound.lanes[lane].upstream.name,
+            message: key, job: assignment.job, attempt: assignment.attempt,
+            upstream: outbound.lanes[lane].upstream.name,
             remote: source.remote, verdicts: [])
         settlement.isReportedOn = source.isReportedOn
         settlement.facts = DeliveryFacts(
-            queued: handed.began - handed.queued, transaction: now.instant - handed.began, provider: handed.provider)
-        var reason = isStale ? nil : outbound.reasonToRepeat(results, handed, lane, queue)
+            queued: assignment.began - assignment.queued, transaction: now.instant - assignment.began,
+            provider: assignment.provider)
+        var reason = isStale ? nil : outbound.reasonToRepeat(results, assignment, lane, queue)
         if source.isDirect, let id = transaction?.connection,
-            outbound.reviewSession(id, handed.job, results, &queue, &router, &turn)
+            outbound.reviewSession(id, assignment.job, results, &queue, &router, &turn)
         {
             reason = "too many messages for one session"
         }
         if let reason {
-            settlement.verdicts = zip(handed.recipients, results).map { ($0, .notSent($1.reply, reason)) }
-            settlement.continuing = handed.recipients
+            settlement.verdicts = zip(assignment.recipients, results).map { ($0, .notSent($1.reply, reason)) }
+            settlement.continuing = assignment.recipients
             return finish(&settlement)
         }
         if let id = transaction?.connection, !results.allSatisfy(\.isDelivered) {
             settlement.continuing = outbound.applyConcurrencyLimit(
-                results, handed, on: id, source, &queue, &router, configuration, &random, &turn)
+                results, assignment, on: id, source, &queue, &router, configuration, &random, &turn)
         }
-        if watchesSenders, !isStale { senders.countTried(handed, of: key, queue, journals, configuration, now) }
+        if watchesSenders, !isStale { senders.countTried(assignment, of: key, queue, journals, configuration, now) }
         var found = TransactionFindings()
         let limited = settlement.continuing.isEmpty ? nil : Set(settlement.continuing)
         let actions =
             source.isDirect && !isStale
             ? outbound.reviewDirect(
-                handed, source, results, mayDetour: limited == nil, &queue, &router, configuration, now) : nil
-        for (recipient, result) in zip(handed.recipients, results) {
+                assignment, source, results, mayDetour: limited == nil, &queue, &router, configuration, now) : nil
+        for (recipient, result) in zip(assignment.recipients, results) {
             if let action = actions?[recipient], limited?.contains(recipient) != true {
                 found.add(action, for: recipient, at: result.stage, lane, to: &settlement)
                 continue
@@ -63,7 +66,7 @@ extension Node {
             case .delivered(let reply):
                 found.evidence.delivered += 1
                 outages.recordDelivery(
-                    to: queue[key].recipients.read(Int(recipient)) { $0.address }, handed.provider, now)
+                    to: queue[key].recipients.read(Int(recipient)) { $0.address }, assignment.provider, now)
                 if queue[key].recipients.read(Int(recipient), { $0.accessRefused != nil }) {
                     found.hasAccessAgain = true
                 }
@@ -72,17 +75,17 @@ extension Node {
             case _ where limited?.contains(recipient) == true:
                 settlement.verdicts.append((recipient, .notSent(result.reply, "too many connections")))
             case .unanswered(let reason):
-                if recipient == handed.recipients[0], handed.stall == nil {
+                if recipient == assignment.recipients[0], assignment.stall == nil {
                     let failure = Failure(upstream: lane, reply: Reply(451, 4, 4, 2, reason), stage: .finalDot)
-                    router.blame(failure, handed.job, &queue, &waits, &turn)
+                    router.blame(failure, assignment.job, &queue, &waits, &turn)
                 }
                 settlement.verdicts.append((recipient, .unanswered(reason)))
             case .failed(let reply), .deferred(let reply):
-                let verdict = judge(reply, at: result.stage, recipient, handed.job, source, &found)
+                let verdict = judge(reply, at: result.stage, recipient, assignment.job, source, &found)
                 if let verdict { settlement.verdicts.append((recipient, verdict)) }
-            case .notSent(.notPermitted, _) where handed.stall != nil:
-                found.evidence.refusal = handed.stall
-                let failure = handed.stall.map {
+            case .notSent(.notPermitted, _) where assignment.stall != nil:
+                found.evidence.refusal = assignment.stall
+                let failure = assignment.stall.map {
                     Failure(upstream: lane, reply: $0, stage: result.stage, cause: .stall)
                 }
                 if let failure { found.failed.append(FailedRecipient(recipient: recipient, failure: failure)) }
@@ -98,7 +101,7 @@ extension Node {
                 if let reply {
                     found.evidence.refusal = reply
                     let meaning = router.classify(
-                        reply, at: result.stage, handed.provider, key, recipient, queue, configuration)
+                        reply, at: result.stage, assignment.provider, key, recipient, queue, configuration)
                     queue.recordGreylisting(meaning, of: recipient, key, by: lane, from: source.localAddress)
                     isAboutNode =
                         source.isDirect ? meaning.blocksAddress(reply, at: result.stage) : reply.namesIPAddress
@@ -111,28 +114,29 @@ extension Node {
         }
         found.extendContentVerdict(to: &settlement)
         if found.evidence.refusal != nil || found.objection?.kind == .spam {
-            router.recordRefusal(handed, by: lane, queue, now)
+            router.recordRefusal(assignment, by: lane, queue, now)
         }
         if let denial = found.denial, found.evidence.delivered == 0 {
-            let domain = source.isDirect ? queue[key].recipients[Int(handed.recipients[0])].address.domainKey : ""
+            let domain = source.isDirect ? queue[key].recipients[Int(assignment.recipients[0])].address.domainKey : ""
             egress.recordDenial(by: lane, denial, domain: domain, router, now)
         }
         if found.evidence.delivered > 0 {
-            router.blameEarlierFailures(of: handed.job, witness: lane, &queue, &waits, &turn)
+            router.blameEarlierFailures(of: assignment.job, witness: lane, &queue, &waits, &turn)
         }
         let failsOver =
-            !found.failed.isEmpty && failOver(found.failed, of: handed.job, &settlement)
-        learn(&found, handed, lane)
+            !found.failed.isEmpty && failOver(found.failed, of: assignment.job, &settlement)
+        learn(&found, assignment, lane)
         if !failsOver, !found.failed.isEmpty {
-            waits.recordUndelivered(found, settlement, handed.job, &queue, &router, now)
+            waits.recordUndelivered(found, settlement, assignment.job, &queue, &router, now)
         }
         if limited == nil {
             // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
             // does not defer all domains. A probe always counts, so that parked mail can expire.
-            let isOutage = router.monitor.results[lane].defersEverything && queue.jobs[handed.job].countedBy == nil
+            let isOutage = router.monitor.results[lane].defersEverything && queue.jobs[assignment.job].countedBy == nil
             let mayBlame = source.isDirect ? settlement.continuing.isEmpty : !failsOver && !isOutage
             waits.recordDomainResults(
-                handed, results, isDirect: source.isDirect, mayBlame: mayBlame, &queue, &router, configuration, &random,
+                assignment, results, isDirect: source.isDirect, mayBlame: mayBlame, &queue, &router, configuration,
+                &random,
                 now)
         }
         finish(&settlement)
@@ -199,8 +203,10 @@ extension Node {
 
     // MARK: Upstream health and reputation
 
-    private mutating func learn(_ found: inout TransactionFindings, _ handed: LaneConnection.Handed, _ lane: Int) {
-        let changes = outbound.recordEvidence(&found, handed, lane, &queue, &router, waits, now)
+    private mutating func learn(
+        _ found: inout TransactionFindings, _ assignment: LaneConnection.Assignment, _ lane: Int
+    ) {
+        let changes = outbound.recordEvidence(&found, assignment, lane, &queue, &router, waits, now)
         guard changes.rawValue != 0 || found.hasAccessAgain else { return }
         let name = outbound.lanes[lane].upstream.name
         if changes.contains(.cameUp) { upstreamRecovered(lane) }
@@ -208,10 +214,10 @@ extension Node {
             turn.log(.upstreamRefusing(name, reply: reply.description))
         }
         if changes.contains(.stoppedRefusing) { turn.log(.upstreamUp(name)) }
-        if changes.contains(.stoppedDeferring), waits.upstreams.tryRefused(by: lane, now) {
+        if changes.contains(.stoppedDeferring), waits.upstreams.retryRefusedMail(by: lane, now) {
             waits.destinations.probeAll(onlyRelayed: true)
         } else if changes.contains(.stoppedRefusing) || found.hasAccessAgain && !outbound.lanes[lane].isDirect {
-            waits.upstreams.tryRefused(by: lane, now)
+            waits.upstreams.retryRefusedMail(by: lane, now)
         }
     }
 

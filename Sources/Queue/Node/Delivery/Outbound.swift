@@ -40,7 +40,7 @@ struct Outbound: ~Copyable, Sendable {
     }
 
     /// Aborts the transactions at this upstream that are assigned to a connection but have not started.
-    func takeBackAhead(_ lane: Int, _ turn: inout Turn) {
+    func interruptUnstarted(_ lane: Int, _ turn: inout Turn) {
         connections.forEach { key, connection in
             guard connection.lane == lane, let next = connection.next, next.isAhead else { return }
             turn.emit(.interrupt(ConnectionID(key), transaction: next.id))

@@ -115,16 +115,16 @@ extension Outbound {
 
     func interruptBeforeDot(_ turn: inout Turn) {
         connections.forEach { key, connection in
-            for handed in connection.assignments where !handed.isDotSent {
-                turn.emit(.interrupt(ConnectionID(key), transaction: handed.id))
+            for assignment in connection.assignments where !assignment.isDotSent {
+                turn.emit(.interrupt(ConnectionID(key), transaction: assignment.id))
             }
         }
     }
 
     /// Aborts a job's transaction, unless its final dot is sent.
     func interrupt(_ job: JobKey, on id: ConnectionID, _ turn: inout Turn) {
-        for handed in connection(id)?.assignments ?? [] where handed.job == job && !handed.isDotSent {
-            turn.emit(.interrupt(id, transaction: handed.id))
+        for assignment in connection(id)?.assignments ?? [] where assignment.job == job && !assignment.isDotSent {
+            turn.emit(.interrupt(id, transaction: assignment.id))
         }
     }
 
@@ -132,10 +132,10 @@ extension Outbound {
     mutating func orphan(
         _ job: JobKey, of message: MessageID, in journal: JournalID, epoch: UInt64, on id: ConnectionID
     ) {
-        for handed in connection(id)?.assignments ?? [] where handed.job == job {
-            transactions[SlabKey(number: handed.id)].orphan = Orphan(
-                journal: journal, epoch: epoch, message: message, attempt: handed.attempt,
-                recipients: handed.recipients)
+        for assignment in connection(id)?.assignments ?? [] where assignment.job == job {
+            transactions[SlabKey(number: assignment.id)].orphan = Orphan(
+                journal: journal, epoch: epoch, message: message, attempt: assignment.attempt,
+                recipients: assignment.recipients)
         }
     }
 
@@ -158,8 +158,8 @@ extension Outbound {
     private static let timePerByte = Duration.microseconds(10)
 
     /// When the connection's current transaction began to wait for the upstream. Nil while it waits for this node's commit.
-    func waitingSince(_ handed: LaneConnection.Handed, lastProgress: Instant) -> Instant? {
-        transactions[SlabKey(number: handed.id)].committed.map { max($0, handed.began, lastProgress) }
+    func waitingSince(_ assignment: LaneConnection.Assignment, lastProgress: Instant) -> Instant? {
+        transactions[SlabKey(number: assignment.id)].committed.map { max($0, assignment.began, lastProgress) }
     }
 
     /// How long a connection has been waiting for its relay host; nil unless that exceeds `stallLimit`.
@@ -169,11 +169,11 @@ extension Outbound {
         guard !connection.source.isDirect else { return nil }
         var limit = stallLimit
         var since = connection.isReady ? nil : connection.idleSince
-        if let handed = connection.current {
-            since = waitingSince(handed, lastProgress: connection.lastProgress)
-            limit += Self.timePerRecipient * handed.recipients.count
-            if handed.isDotSent, queue.jobs.contains(handed.job) {
-                limit += Self.timePerByte * min(Int(queue[queue.jobs[handed.job].message].contentCount), 4 << 20)
+        if let assignment = connection.current {
+            since = waitingSince(assignment, lastProgress: connection.lastProgress)
+            limit += Self.timePerRecipient * assignment.recipients.count
+            if assignment.isDotSent, queue.jobs.contains(assignment.job) {
+                limit += Self.timePerByte * min(Int(queue[queue.jobs[assignment.job].message].contentCount), 4 << 20)
             }
         }
         return since.flatMap { now.instant - $0 >= limit ? now.instant - $0 : nil }

@@ -142,28 +142,29 @@ extension Outbound {
 
     /// Whether a stalled transaction has missed `targetDelay` or, before its final dot, is about to or keeps other mail waiting.
     func isTooLate(
-        _ handed: LaneConnection.Handed, on connection: LaneConnection, _ queue: borrowing MessageQueue,
+        _ assignment: LaneConnection.Assignment, on connection: LaneConnection, _ queue: borrowing MessageQueue,
         _ router: Router, _ now: Now
     ) -> Bool {
-        guard queue.jobs.contains(handed.job) else { return false }
-        if handed.isDotSent {
+        guard queue.jobs.contains(assignment.job) else { return false }
+        if assignment.isDotSent {
             return stalledTime(of: connection, stallLimit: router.settings.targetDelay, queue, now) != nil
         }
-        let age = max(now.instant - handed.queued, now.wall - queue.jobs[handed.job].begun)
+        let age = max(now.instant - assignment.queued, now.wall - queue.jobs[assignment.job].begun)
         return age >= router.monitor.latestMove || router.monitor.isCongested(connection.lane, at: now.instant)
     }
 
     /// Tells the monitor and the limits what a transaction has shown.
     mutating func recordEvidence(
-        _ found: inout TransactionFindings, _ handed: LaneConnection.Handed, _ lane: Int, _ queue: inout MessageQueue,
+        _ found: inout TransactionFindings, _ assignment: LaneConnection.Assignment, _ lane: Int,
+        _ queue: inout MessageQueue,
         _ router: inout Router, _ waits: Waits, _ now: Now
     ) -> ConditionChanges {
-        found.evidence.began = handed.began
+        found.evidence.began = assignment.began
         found.evidence.failed = found.failed.count
-        found.evidence.isOverdue = handed.stall != nil
-        let key = queue.jobs[handed.job].message
+        found.evidence.isOverdue = assignment.stall != nil
+        let key = queue.jobs[assignment.job].message
         if !found.failed.isEmpty {
-            let first = queue[key].recipients[Int(handed.recipients[0])]
+            let first = queue[key].recipients[Int(assignment.recipients[0])]
             found.evidence.isFirstTry = first.tries <= 1
             found.evidence.isMessageRejected = found.failed.contains(where: \.failure.isUnexplainedRejection)
             found.evidence.isKnownDestinationFault =
@@ -176,12 +177,15 @@ extension Outbound {
             router.monitor.record(
                 .objection(kind, reply, sender: queue[key].senderKey, name: name), of: lane, at: now.instant)
         }
-        if found.evidence.delivered > 0 { countSent(found.evidence.delivered, to: handed.provider, lane, &router, now) }
+        if found.evidence.delivered > 0 {
+            countSent(found.evidence.delivered, to: assignment.provider, lane, &router, now)
+        }
         if let stage = found.evidence.throttledAt {
             // Throttling at MAIL applies to the whole upstream, not to one provider.
-            router.limits.rateLimited(upstream: lane, provider: stage == .mail ? nil : handed.provider, at: now.instant)
+            router.limits.rateLimited(
+                upstream: lane, provider: stage == .mail ? nil : assignment.provider, at: now.instant)
         }
-        return router.monitor.record(found.evidence, of: lane, for: queue.mail(of: handed.job), at: now)
+        return router.monitor.record(found.evidence, of: lane, for: queue.mail(of: assignment.job), at: now)
     }
 
     private mutating func countSent(
@@ -193,7 +197,7 @@ extension Outbound {
         router.limits.succeeded(upstream: lane, provider: provider, at: now.instant)
         // The throttling has ended, so release the jobs that waited for it. They would delay later mail.
         if wasPaced, !router.limits.hasPaces {
-            lanes.indices.forEach { lanes[$0].askLimits(at: now.instant) }
+            lanes.indices.forEach { lanes[$0].recheckLimits(at: now.instant) }
         }
     }
 

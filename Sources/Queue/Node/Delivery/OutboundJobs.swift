@@ -43,7 +43,7 @@ extension Outbound {
 
     /// Removes a queued job from its lane and makes its recipients due again. Returns false if the job is already
     /// running.
-    mutating func withdrawWhole(
+    mutating func withdrawAndUndoTry(
         _ job: JobKey, of key: MessageKey, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
         _ now: Now
     ) -> Bool {
@@ -61,7 +61,7 @@ extension Outbound {
         waits.unpark(key, in: &queue, turn.now)
         for recipient in queue[key].recipients.indices {
             guard case .busy(let job) = queue[key].recipients[recipient].state else { continue }
-            if !withdrawWhole(job, of: key, &queue, &router, &waits, turn.now),
+            if !withdrawAndUndoTry(job, of: key, &queue, &router, &waits, turn.now),
                 case .running(let id) = queue.jobs[job].place
             {
                 interrupt(job, on: id, &turn)
@@ -87,7 +87,7 @@ extension Outbound {
 
     /// Moves a first try to the retry queue if this upstream recently rejected its sender, so that other senders do not
     /// wait behind a series of rejections. Returns true if it did.
-    mutating func movesToRetries(
+    mutating func moveToRetriesIfRefused(
         _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ now: Now
     ) -> Bool {
         guard !queue.jobs[key].isRetry, !queue.jobs[key].hasBegun,
@@ -134,7 +134,7 @@ extension Outbound {
     }
 
     /// Marks the job to avoid this upstream and returns true, unless the job has no alternative or has stalled here before.
-    func leavesStalled(
+    func avoidStalledUpstream(
         _ lane: Int, _ job: JobKey, _ queue: inout MessageQueue, _ router: inout Router, _ random: inout SeededRandom,
         _ now: Now
     ) -> Bool {

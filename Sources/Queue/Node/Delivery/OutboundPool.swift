@@ -77,7 +77,7 @@ extension Outbound {
         var all: [SlabKey] = []
         connections.forEach { key, connection in if connection.lane == lane { all.append(key) } }
         for key in all { retire(ConnectionID(key), &queue, &router, &turn) }
-        takeBackAhead(lane, &turn)
+        interruptUnstarted(lane, &turn)
     }
 
     /// Replaces a connection with one from the job's source address, so that no connection limit is exceeded. If the connection

@@ -25,14 +25,14 @@ extension Outbound {
         queue.jobs[key].begin(on: id)
         stalls.recordActivity(at: turn.now.instant)
         if queue.jobs[key].isRetry { lanes[lane].beginRetry() }
-        let handed = LaneConnection.Handed(
+        let assignment = LaneConnection.Assignment(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: turn.now.instant, queued: queue.jobs[key].queued,
             isAhead: connections[id.key].current?.isDotSent == false)
         if connections[id.key].current == nil {
-            connections[id.key].current = handed
+            connections[id.key].current = assignment
         } else {
-            connections[id.key].next = handed
+            connections[id.key].next = assignment
         }
         connections[id.key].used += 1
         let record = AttemptRecord(
@@ -110,10 +110,10 @@ extension Outbound {
     }
 
     /// Starts the next transaction, or idles or closes the connection. Returns the next one if the connection has broken.
-    mutating func moveOn(
-        from current: LaneConnection.Handed, on id: ConnectionID, isUsable: Bool, mayIdle: Bool,
+    mutating func advanceConnection(
+        from current: LaneConnection.Assignment, on id: ConnectionID, isUsable: Bool, mayIdle: Bool,
         _ queue: inout MessageQueue, _ router: inout Router, _ turn: inout Turn
-    ) -> LaneConnection.Handed? {
+    ) -> LaneConnection.Assignment? {
         let lane = connections[id.key].lane
         var next = connections[id.key].next.take()
         var response: Duration?
@@ -151,7 +151,7 @@ extension Outbound {
     }
 
     /// Takes back a transaction that waits behind a final dot. The connection gets no other.
-    mutating func takePipelined(_ transaction: UInt64, from id: ConnectionID) -> LaneConnection.Handed? {
+    mutating func takePipelined(_ transaction: UInt64, from id: ConnectionID) -> LaneConnection.Assignment? {
         guard let connection = connection(id), connection.current?.isDotSent == true,
             var next = connection.next, next.id == transaction
         else { return nil }
@@ -162,31 +162,32 @@ extension Outbound {
 
     /// Removes a transaction, and settles its account with the limits.
     mutating func endTransaction(
-        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, results: [SMTP.RecipientResult],
         isStale: Bool, _ router: inout Router, _ now: Now
     ) -> TransactionState? {
         let lane = source.lane
-        if handed.isRetry { lanes[lane].endRetry() }
+        if assignment.isRetry { lanes[lane].endRetry() }
         if isStale {
             router.limits.giveBack(
-                upstream: lane, provider: handed.provider, recipients: handed.recipients.count, at: now.instant)
+                upstream: lane, provider: assignment.provider, recipients: assignment.recipients.count, at: now.instant)
         } else {
-            router.limits.finished(upstream: lane, provider: handed.provider, at: now.instant)
+            router.limits.finished(upstream: lane, provider: assignment.provider, at: now.instant)
             router.limits.refundBudget(
-                upstream: lane, recipients: handed.recipients.count, accepted: results.count(where: \.isDelivered))
+                upstream: lane, recipients: assignment.recipients.count, accepted: results.count(where: \.isDelivered))
         }
         // The transaction's place in a provider's `maximumConnections` is free.
-        if source.isDirect { lanes[lane].askLimits(at: now.instant) }
-        return transactions.remove(SlabKey(number: handed.id))
+        if source.isDirect { lanes[lane].recheckLimits(at: now.instant) }
+        return transactions.remove(SlabKey(number: assignment.id))
     }
 
     /// The reason to repeat the transaction at once at the same upstream: it had too many recipients, or the null
     /// reverse-path was rejected. Nil if neither applies.
     mutating func reasonToRepeat(
-        _ results: [SMTP.RecipientResult], _ handed: LaneConnection.Handed, _ lane: Int, _ queue: borrowing MessageQueue
+        _ results: [SMTP.RecipientResult], _ assignment: LaneConnection.Assignment, _ lane: Int,
+        _ queue: borrowing MessageQueue
     ) -> String? {
         if results.count > 1, results.allSatisfy({ $0.reply?.countsRecipients == true }) {
-            if let name = queue.jobs[handed.job].direct?.hosts.site {
+            if let name = queue.jobs[assignment.job].direct?.hosts.site {
                 let site = lanes[lane].sites.touch(.hosts(name))
                 lanes[lane].sites[health: site].recordTooManyRecipients(results.count)
             } else {
@@ -194,7 +195,7 @@ extension Outbound {
             }
             return "too many recipients for one transaction"
         }
-        let isReport = queue[queue.jobs[handed.job].message].reversePath == nil
+        let isReport = queue[queue.jobs[assignment.job].message].reversePath == nil
         guard isReport, lanes[lane].upstream.nullSender, !lanes[lane].isDirect,
             results.allSatisfy({ $0.refusesSender })
         else { return nil }

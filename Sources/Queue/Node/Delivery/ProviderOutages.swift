@@ -62,8 +62,9 @@ struct ProviderOutages: Sendable {
                 .providerOutage, severity: .warning, subject: provider.name,
                 summary: "\(provider.name) rejects many addresses as unknown that recently accepted mail",
                 says: provider.lastReply, effect: "mail to these addresses is deferred, and they are not suppressed",
-                baton: "retries them, and bounces those that are still rejected after \(until.rfc3339.prefix(16))Z",
-                you: "check the provider's status page · once it has recovered: baton queue retry --state deferred")
+                automaticAction:
+                    "retries them, and bounces those that are still rejected after \(until.rfc3339.prefix(16))Z",
+                remedy: "check the provider's status page · once it has recovered: baton queue retry --state deferred")
         }
     }
 }

@@ -70,7 +70,7 @@ extension Outbound {
     ) {
         guard let next = lanes[lane].nextPaced(), next <= now.instant else { return }
         // Make all queues due together. Otherwise the one whose wait happens to end first would get every token.
-        lanes[lane].askLimits(at: now.instant)
+        lanes[lane].recheckLimits(at: now.instant)
         let enough = max(4, Self.grantedAhead * router.monitor.health[lane].allowedConnections)
         while lanes[lane].readyCount < enough, !lanes[lane].isPaused,
             let (key, source) = lanes[lane].popPaced(at: now.instant)

@@ -5,7 +5,7 @@ internal import SMTP
 
 /// A message that an upstream rejects as spam is tried at only one other upstream. These second opinions are limited per
 /// sender, so that a spammer cannot damage the other upstreams' reputation.
-extension ClientBook {
+extension ClientUsage {
 
     /// The cluster-wide limit on second opinions for one user or client address at one provider.
     private static let opinions = Rate(10, .messages, per: .hours(1))

@@ -43,7 +43,7 @@ struct Settlement: Sendable {
     /// False if a bounce for an earlier batch has returned the whole message, or if its content would get the bounce rejected too.
     var mayReturnWhole = true
     /// For an operator's command, the request to respond to after the commit.
-    var asker: Asker?
+    var pendingAnswer: PendingAnswer?
 
     static let recipientsPerOutcome = 100
     /// The most verdicts that one turn writes if they cause reports. Each outcome frame has a report of its own.

@@ -66,7 +66,7 @@ extension Settlement {
     func splitBatch(_ original: borrowing Message) -> (batch: Settlement, rest: Settlement) {
         var batch = self
         batch.verdicts = Array(verdicts[..<Self.recipientsPerBatch])
-        batch.asker = nil
+        batch.pendingAnswer = nil
         var rest = self
         rest.verdicts = Array(verdicts[Self.recipientsPerBatch...])
         if batch.returnsWhole(original) { rest.mayReturnWhole = false }

@@ -11,17 +11,17 @@ extension Outbound {
     ///
     /// - Parameter mayDetour: False if some recipients already continue at the same host.
     mutating func reviewDirect(
-        _ handed: LaneConnection.Handed, _ source: LaneConnection.Source, _ results: [SMTP.RecipientResult],
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, _ results: [SMTP.RecipientResult],
         mayDetour: Bool, _ queue: inout MessageQueue, _ router: inout Router, _ configuration: NodeConfiguration,
         _ now: Now
     ) -> [UInt32: DirectAction] {
-        let (key, lane) = (handed.job, source.lane)
+        let (key, lane) = (assignment.job, source.lane)
         guard let mail = queue.jobs[key].direct else { return [:] }
         let message = queue.jobs[key].message
         let address = lanes[lane].sourceAddress(at: source.localAddress) ?? ""
         let site = lanes[lane].sites.touch(.hosts(mail.hosts.site))
-        let replies = DirectReplies(results, for: handed.recipients, of: mail, source) {
-            router.classify($0, at: $1, handed.provider, message, $2, queue, configuration)
+        let replies = DirectReplies(results, for: assignment.recipients, of: mail, source) {
+            router.classify($0, at: $1, assignment.provider, message, $2, queue, configuration)
         }
         let receiver = router.receiver(of: key, mail, queue)
         for result in replies.sourceResults {
@@ -30,12 +30,12 @@ extension Outbound {
         let sender = queue[message].senderKey
         if replies.hasDelivered {
             lanes[lane].sites.network.heard(at: now.instant)
-            lanes[lane].sites[health: site].accepted(from: address, sender: sender, began: handed.began)
+            lanes[lane].sites[health: site].accepted(from: address, sender: sender, began: assignment.began)
         } else if mayDetour, let reply = replies.throttling {
             // Without `mayDetour`, a lower connection limit has already dealt with the rejections.
             let pause = SiteHealth.BackOff(
                 cause: .throttling, reply: reply.asDeferral, remote: source.remote,
-                sender: reply.containsIPAddress ? nil : sender, since: handed.began, last: now.instant)
+                sender: reply.containsIPAddress ? nil : sender, since: assignment.began, last: now.instant)
             lanes[lane].sites[health: site].backOff(address, pause)
         }
         guard replies.hasRejections else { return [:] }

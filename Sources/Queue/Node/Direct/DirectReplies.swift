@@ -129,9 +129,9 @@ struct DirectReplies {
         let reply: Reply
         switch result.outcome {
         case .delivered, .unanswered, .notSent(.tooManyRecipients, _), .notSent(.notPermitted, _): return nil
-        case .deferred(let said), .failed(let said): reply = said
-        case .notSent(let reason, let said):
-            reply = said.flatMap { $0.isTransient ? $0 : nil } ?? Reply(451, 4, 4, 2, reason.description)
+        case .deferred(let received), .failed(let received): reply = received
+        case .notSent(let reason, let received):
+            reply = received.flatMap { $0.isTransient ? $0 : nil } ?? Reply(451, 4, 4, 2, reason.description)
         }
         let meaning = result.reply.map { classify($0, result.stage, recipient) }
         return Rejection(recipient: recipient, reply: reply, stage: result.stage, meaning: meaning)

@@ -134,7 +134,9 @@ extension Outbound {
             & ~(router.monitor.usable | router.monitor.off)
         for lane in lanes.indices where down.has(upstream: lane) {
             let domain = queue.domain(of: key)
-            if lanes[lane].sites.network.want(domain) { probe(lane, at: domain, queue, &router, state, &random, &turn) }
+            if lanes[lane].sites.network.requestProbe(domain) {
+                probe(lane, at: domain, queue, &router, state, &random, &turn)
+            }
         }
     }
 

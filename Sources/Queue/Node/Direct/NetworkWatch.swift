@@ -39,10 +39,10 @@ struct NetworkWatch: Sendable {
     }
 
     /// - Parameter site: Nil for a probe.
-    mutating func wasSilent(_ site: String?, domain: String, since: Instant) -> Finding {
+    mutating func recordSilence(_ site: String?, domain: String, since: Instant) -> Finding {
         if let lastHeard, lastHeard > since { return .nothing }
         if let site {
-            want(domain)
+            requestProbe(domain)
             if silent.count < Self.silentSitesOfOutage { silent.insert(site) }
         } else if domain == witness {
             witness = nil
@@ -53,12 +53,12 @@ struct NetworkWatch: Sendable {
         return witness.map { .suspicion(probe: $0) } ?? .outage
     }
 
-    /// The probe that `wasSilent` asked for will have no result.
+    /// The probe that `recordSilence` asked for will have no result.
     mutating func abandonProbe(of domain: String) { if witness == domain { witness = nil } }
 
     /// Notes that mail waits for this domain. Returns false if that was known.
     @discardableResult
-    mutating func want(_ domain: String) -> Bool {
+    mutating func requestProbe(_ domain: String) -> Bool {
         guard !wanted.contains(domain) else { return false }
         wanted = wanted.suffix(Self.maximumProbeDomains - 1) + [domain]
         return true

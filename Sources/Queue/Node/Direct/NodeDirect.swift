@@ -21,7 +21,7 @@ extension Node {
         case .success(let hosts): router.providers.learn(domain: domain, mxHost: hosts.first)
         case .failure(let failure) where failure.isSilent:
             egress.recordDenial(by: lane, failure.reply, domain: domain, router, now)
-            noteSilence(of: domain, domain: domain, failure, since: now.instant, lane)
+            recordSilence(of: domain, domain: domain, failure, since: now.instant, lane)
         case .failure: break
         }
         pump(lane)
@@ -35,7 +35,7 @@ extension Node {
         outbound.lanes[lane].sites.beginPumping()
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
         if let next = outbound.lanes[lane].nextPaced(), next <= now.instant {
-            outbound.lanes[lane].askLimits(at: now.instant)
+            outbound.lanes[lane].recheckLimits(at: now.instant)
         }
         while !outbound.lanes[lane].isPaused {
             let room = outbound.lanes[lane].room(allowed: allowed)

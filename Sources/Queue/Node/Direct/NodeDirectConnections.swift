@@ -25,7 +25,7 @@ extension Node {
         }
         if failure.isSilent {
             let site = connection.direct?.hosts.site
-            noteSilence(of: site, domain: domain, failure, since: connection.idleSince, lane)
+            recordSilence(of: site, domain: domain, failure, since: connection.idleSince, lane)
         } else {
             outbound.lanes[lane].sites.network.heard(at: now.instant)
             if router.monitor.health[lane].condition != .up,
@@ -61,14 +61,14 @@ extension Node {
         let job = queue.jobs[key]
         let detour = job.direct?.detour
         let isFinal = reply.isPermanent && detour == nil && !configuration.softBounce
-        let hasWayOut = mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now)
+        let hasAlternative = mayFailOver && router.hasOtherUpstream(for: key, than: lane, queue, now)
         var settlement = Settlement(
             message: job.message, job: key, upstream: outbound.lanes[lane].upstream.name,
             remote: detour?.remote ?? remote, verdicts: [])
         var failed: [FailedRecipient] = []
         for recipient in job.recipients {
             let reply = detour?.replies[recipient] ?? reply
-            if hasWayOut, detour?.staying.contains(recipient) != true {
+            if hasAlternative, detour?.staying.contains(recipient) != true {
                 let failure = Failure(upstream: lane, reply: reply, stage: .connect, cause: .permission)
                 failed.append(FailedRecipient(recipient: recipient, failure: failure))
             } else {
@@ -89,8 +89,9 @@ extension Node {
     // MARK: The network
 
     /// - Parameter site: Nil for a probe.
-    mutating func noteSilence(of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: Int) {
-        let finding = outbound.lanes[lane].sites.network.wasSilent(site, domain: domain, since: since)
+    mutating func recordSilence(of site: String?, domain: String, _ failure: DomainFailure, since: Instant, _ lane: Int)
+    {
+        let finding = outbound.lanes[lane].sites.network.recordSilence(site, domain: domain, since: since)
         if case .suspicion(let witness) = finding {
             outbound.probe(lane, at: witness, queue, &router, state, &random, &turn)
         }

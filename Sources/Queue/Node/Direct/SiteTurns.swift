@@ -89,7 +89,7 @@ struct SiteTurns: Sendable {
         if let index = lines.firstIndex(where: { $0.need == needs[site] }) { lines.append(lines.remove(at: index)) }
     }
 
-    mutating func askLimits(at now: Instant) {
+    mutating func recheckLimits(at now: Instant) {
         for index in lines.indices { lines[index].until = now }
     }
 }

@@ -48,14 +48,14 @@ extension Node {
     /// Once a second: records the answers that no attempt has implied, and marks the twins that replicas have found.
     mutating func reviewDuplicates() {
         guard mayWrite(4), duplicates.suspects.beginReview(at: now.instant) else { return }
-        if let value = duplicates.suspects.publish() { cluster.describe(Suspects.gossipKey, value) }
+        if let value = duplicates.suspects.publish() { cluster.describe(PossibleDuplicates.gossipKey, value) }
         guard state == .serving, !diskSpace.isLow else { return }
-        let owned = journals.all.filter { cluster.isActive($0) && !journals.isScanned($0) }
+        let owned = journals.all.filter { cluster.isActive($0) && !journals.isBeingScanned($0) }
         for id in owned {
             guard let end = journals.withAnswered(in: id, { $0.review() ? $0.end : nil }) else { continue }
             journals.appendAnswered(upTo: end, to: id, versions)
         }
-        let named = cluster.gossip.known.compactMap { says(Suspects.gossipKey, of: $0) }
+        let named = cluster.gossip.known.compactMap { gossipValue(PossibleDuplicates.gossipKey, of: $0) }
         for (id, journal) in duplicates.suspects.take(from: named, owned: Set(owned)) {
             mark(id, in: journal, .twin)
         }

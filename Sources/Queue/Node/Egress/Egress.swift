@@ -81,8 +81,8 @@ struct Egress: Sendable {
             .upstreamUnreachableHere, severity: .warning,
             summary: "\(name) refused the last \(path.denials) attempts from this node", says: denial.reply.description,
             effect: "this node's mail uses the other upstreams, or is delayed by a few seconds",
-            baton: "hands mail that has no other upstream to another node",
-            you: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
+            automaticAction: "hands mail that has no other upstream to another node",
+            remedy: "check whether the upstream blocks this node's address: baton upstreams show \(name)")
     }
 
     private func deniedSince(_ lane: Int, _ router: Router) -> Instant? {
@@ -206,7 +206,7 @@ struct Egress: Sendable {
             let faults = lanes.count { isDenied(peer, $0, router) }
             return (lastTurn, faults, reports[peer] == nil ? 1 : 0, replicas.contains(peer) ? 0 : 1)
         }
-        return WhoClaims.order(capable, for: id).min { rank($0) < rank($1) }
+        return ClaimOrder.order(capable, for: id).min { rank($0) < rank($1) }
     }
 
     private func mayHaveTurn(at lane: Int, after last: Instant?, _ router: Router, _ now: Now) -> Bool {

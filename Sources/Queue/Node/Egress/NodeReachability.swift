@@ -11,7 +11,7 @@ internal import SMTP
 extension Node {
     /// Runs about once per heartbeat. Its cost depends on the number of journals, not of messages.
     mutating func reviewEgress() {
-        guard egress.beginReview(every: cluster.settings.pulseInterval / 2, at: now.instant) else { return }
+        guard egress.beginReview(every: cluster.settings.heartbeatInterval / 2, at: now.instant) else { return }
         guard state == .serving else {
             // A drain releases every journal, and resuming reschedules their messages.
             transfers.endAll()

@@ -40,7 +40,7 @@ extension Node {
                 prepare(id, for: transfer.successor)
                 continue
             }
-            guard now.instant - since >= cluster.settings.pulseInterval * Node.nominationHeartbeats,
+            guard now.instant - since >= cluster.settings.heartbeatInterval * Node.nominationHeartbeats,
                 quiesce(id, pausedSince: since), released < QueueReview.perTurn
             else { continue }
             released += journals[id]?.retained ?? 0

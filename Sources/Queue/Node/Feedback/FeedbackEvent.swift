@@ -56,7 +56,7 @@ package struct FeedbackEvent: Hashable, Sendable {
         guard let cause else { return (code, enhanced, text) }
         guard cause.readsReply(hasCodes: code != nil || enhanced != nil) else { return nil }
         return hasExpiryCode
-            ? SpokenReply(quotedIn: text).map { ($0.code, $0.enhanced, $0.text) } : (code, enhanced, text)
+            ? QuotedReply(quotedIn: text).map { ($0.code, $0.enhanced, $0.text) } : (code, enhanced, text)
     }
 
     var reply: String {

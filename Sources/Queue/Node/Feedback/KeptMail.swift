@@ -140,7 +140,8 @@ struct KeptMail: Sendable {
     /// Appends a frame that changes the state of kept recipients, and applies it to the index without waiting for the commit.
     mutating func append(
         _ frame: (CommandRecord) -> Record, _ positions: [Int], of key: MessageKey, by: String = Node.ownName,
-        reason: String, _ asker: Asker? = nil, _ queue: inout MessageQueue, _ journals: inout JournalTable, _ now: Now
+        reason: String, _ pendingAnswer: PendingAnswer? = nil, _ queue: inout MessageQueue,
+        _ journals: inout JournalTable, _ now: Now
     ) {
         let command = CommandRecord(
             message: queue[key].id, recipients: positions.prefix(RecipientPolicy.maximumRecipients).map { UInt32($0) },
@@ -149,7 +150,7 @@ struct KeptMail: Sendable {
         let record = frame(command)
         apply(record, command, key, &queue, &journals, now)
         queue[key].countAppendedFrame()
-        journals.append(record, to: queue[key].journal, then: .kept(key, record, asker))
+        journals.append(record, to: queue[key].journal, then: .kept(key, record, pendingAnswer))
     }
 
     func exceedsBudget(_ journal: JournalID, _ journals: JournalTable, _ configuration: NodeConfiguration) -> Bool {

@@ -48,7 +48,7 @@ extension Node {
     // MARK: Discarding, on the owner
 
     func mayChangeKeptMail(in journal: JournalID) -> Bool {
-        state == .serving && cluster.isActive(journal) && !journals.isScanned(journal)
+        state == .serving && cluster.isActive(journal) && !journals.isBeingScanned(journal)
     }
 
     mutating func reviewKeptMail() {

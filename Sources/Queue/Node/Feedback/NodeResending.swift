@@ -5,7 +5,7 @@ internal import Routing
 internal import SMTP
 
 /// A report that was matched to one recipient of a message. It goes to the journal's owner before it is recorded.
-package struct DeliveryClaim: Sendable {
+package struct MatchedReport: Sendable {
     package var event: FeedbackEvent
     package var message: MessageID
     package var recipient: Int
@@ -19,7 +19,7 @@ package struct DeliveryClaim: Sendable {
     }
 }
 
-/// The response to a `DeliveryClaim`.
+/// The response to a `MatchedReport`.
 package enum KeptVerdict: Hashable, Sendable, Codable {
     /// This node does not know the message.
     case notKept
@@ -32,7 +32,7 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
     case askOwner(String)
     case tryAgain
 
-    /// Converts the node's answer to a `NodeEvent.claim`, which reuses the answers of the `resend` command, into a verdict.
+    /// Converts the node's answer to a `NodeEvent.report`, which reuses the answers of the `resend` command, into a verdict.
     package init(_ answer: CommandAnswer) {
         switch answer {
         case .done: self = .resent
@@ -46,36 +46,37 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
 
 /// Sends kept mail through another upstream, after a report or by command (`queue.md`, 'Kept mail').
 extension Node {
-    /// The live peer that owns the claim's journal and must decide the claim; nil if this node can respond itself.
-    package func owner(deciding claim: DeliveryClaim) -> String? {
-        guard let journal = journal(deciding: claim), !journals.isOwned(journal),
+    /// The live peer that owns the report's journal and must decide the report; nil if this node can respond itself.
+    package func owner(deciding report: MatchedReport) -> String? {
+        guard let journal = journal(deciding: report), !journals.isOwned(journal),
             let owner = cluster.journals[journal]?.promise?.owner, peers.alive.contains(owner)
         else { return nil }
         return owner.node
     }
 
-    /// The journal whose owner decides the claim; nil if the claim cannot concern kept mail in this node's journals.
-    private func journal(deciding claim: DeliveryClaim) -> JournalID? {
+    /// The journal whose owner decides the report; nil if the report cannot concern kept mail in this node's journals.
+    private func journal(deciding report: MatchedReport) -> JournalID? {
         // The owner may have activated the version, and kept mail, before this node has.
         guard versions.gate.marked >= 3 else { return nil }
-        if let key = queue.key(of: claim.message) { return queue[key].journal }
+        if let key = queue.key(of: report.message) { return queue[key].journal }
         // Leave the decision to the owner: this copy may be lagging, and recording a bounce by mistake would lose the mail.
-        guard claim.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
+        guard report.event.kind == .bounced, configuration.keep.duration != nil, outbound.lanes.count > 1 else {
             return nil
         }
-        return claim.journal.flatMap { journals.contains($0) ? $0 : nil }
+        return report.journal.flatMap { journals.contains($0) ? $0 : nil }
     }
 
-    mutating func decide(_ claim: DeliveryClaim, _ ticket: Ticket) {
+    mutating func decide(_ report: MatchedReport, _ ticket: Ticket) {
         func respond(_ answer: CommandAnswer) { turn.emit(.commandAnswer(ticket, answer)) }
-        guard let journal = journal(deciding: claim) else {
-            let isUnsure = claim.journal.map(journals.isScanned) ?? journals.all.contains(where: journals.isScanned)
+        guard let journal = journal(deciding: report) else {
+            let isUnsure =
+                report.journal.map(journals.isBeingScanned) ?? journals.all.contains(where: journals.isBeingScanned)
             return respond(isUnsure ? .tryAgain : .notFound)
         }
         guard mayChangeKeptMail(in: journal) else { return respond(.tryAgain) }
-        let position = claim.recipient
-        var event = claim.event
-        guard let key = queue.key(of: claim.message), queue[key].recipients.indices.contains(position) else {
+        let position = report.recipient
+        var event = report.event
+        guard let key = queue.key(of: report.message), queue[key].recipients.indices.contains(position) else {
             return respond(.nothingToDo)
         }
         let recipient = queue[key].recipients[position]
@@ -84,25 +85,25 @@ extension Node {
             var isUndecided = queue[key].uncommitted > 0
             if recipient.openAttempt != 0, recipient.upstream == event.upstream { isUndecided = true }
             let isSuperseded = recipient.failedUpstreams.contains(event.upstream) && !event.kind.isByRecipient
-            if isSuperseded, !isUndecided, withdrawResend(for: claim, key, ticket) { return }
+            if isSuperseded, !isUndecided, withdrawResend(for: report, key, ticket) { return }
             return respond(isUndecided ? .tryAgain : isSuperseded ? .done : .nothingToDo)
         }
         let deferral = event.kind == .deferred ? router.deferral(event, after: recipient.lastDeferral) : nil
         if let deferral, deferral == recipient.lastDeferral { return respond(.sent) }
         if event.isExpiry, recipient.lastDeferral == .blocked { event.cause = .block }
-        if claim.mayResend { router.weigh(event, on: position, of: key, queue, &waits, rules, &turn) }
-        let stands = Asker(ticket: ticket, answer: .sent)
+        if report.mayResend { router.weigh(event, on: position, of: key, queue, &waits, rules, &turn) }
+        let stands = PendingAnswer(ticket: ticket, answer: .sent)
         switch event.kind {
         case .deferred:
             kept.append(
                 Record.deferral, [position], of: key, reason: (deferral ?? .deferred).rawValue, stands, &queue,
                 &journals, now)
         case .bounced
-        where claim.mayResend && router.deservesResend(event)
+        where report.mayResend && router.deservesResend(event)
             && waits.mayResend(position, of: key, queue, &router, rules, clock, now):
             kept.append(
                 { .resend($0, upstream: event.upstream) }, [position], of: key, reason: event.reply,
-                Asker(ticket: ticket, answer: .done), &queue, &journals, now)
+                PendingAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
         case .bounced, .delivered, .complained, .unsubscribed:
             kept.append(
                 Record.discard, [position], of: key, reason: event.kind.rawValue, stands, &queue, &journals, now)
@@ -110,19 +111,19 @@ extension Node {
     }
 
     /// Cancels a waiting resend when the first upstream confirms the delivery late. Returns false if the resend has begun.
-    private mutating func withdrawResend(for claim: DeliveryClaim, _ key: MessageKey, _ ticket: Ticket) -> Bool {
-        let state = queue[key].recipients.state(claim.recipient)
-        guard claim.event.kind == .delivered, claim.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
+    private mutating func withdrawResend(for report: MatchedReport, _ key: MessageKey, _ ticket: Ticket) -> Bool {
+        let state = queue[key].recipients.state(report.recipient)
+        guard report.event.kind == .delivered, report.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
             !outbound.isSettlingLate(key)
         else { return false }
-        if case .busy(let job) = state, !outbound.withdrawWhole(job, of: key, &queue, &router, &waits, now) {
+        if case .busy(let job) = state, !outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now) {
             return false
         }
-        waits.leaveParked([claim.recipient], of: key, in: &queue, now)
+        waits.leaveParked([report.recipient], of: key, in: &queue, now)
         let settlement = Settlement(
-            message: key, upstream: claim.event.upstream,
-            verdicts: [(UInt32(claim.recipient), .delivered(Reply(250, 2, 0, 0, "Confirmed before it was resent")))],
-            asker: Asker(ticket: ticket, answer: .sent))
+            message: key, upstream: report.event.upstream,
+            verdicts: [(UInt32(report.recipient), .delivered(Reply(250, 2, 0, 0, "Confirmed before it was resent")))],
+            pendingAnswer: PendingAnswer(ticket: ticket, answer: .sent))
         write(settlement, original: [])
         return true
     }
@@ -144,7 +145,7 @@ extension Node {
             kept.append(
                 { .resend($0, upstream: upstream) }, positions, of: key, by: command.by,
                 reason: command.reason.isEmpty ? "delivery was not confirmed" : command.reason,
-                upstream == last ? Asker(ticket: ticket, answer: .done) : nil, &queue, &journals, now)
+                upstream == last ? PendingAnswer(ticket: ticket, answer: .done) : nil, &queue, &journals, now)
         }
     }
 
@@ -160,13 +161,13 @@ extension Node {
         }
         kept.append(
             Record.discard, positions, of: key, by: command.by, reason: "cancelled",
-            Asker(ticket: ticket, answer: .done), &queue, &journals, now)
+            PendingAnswer(ticket: ticket, answer: .done), &queue, &journals, now)
         return true
     }
 
-    mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ asker: Asker?) {
+    mutating func keptCommitted(_ key: MessageKey, _ record: Record, _ pendingAnswer: PendingAnswer?) {
         queue[key].countCommittedFrame()
-        if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
+        if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, pendingAnswer.answer)) }
         if case .resend(let command, let upstream) = record {
             statistics.count(\.resent, command.recipients.count)
             for position in command.recipients {

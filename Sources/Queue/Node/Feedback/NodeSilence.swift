@@ -13,7 +13,7 @@ extension Node {
                 continue
             }
             let key = router.confirmationKey(lane)
-            let counts = peers.alive.sorted().map { ($0.node, says(key, of: $0) ?? []) }
+            let counts = peers.alive.sorted().map { ($0.node, gossipValue(key, of: $0) ?? []) }
             let proposed = router.monitor.reviewConfirmations(
                 of: lane, record: records.value(key, at: now.wall), peers: counts, at: now)
             cluster.describe(key, router.monitor.confirmations[lane].published)

@@ -20,8 +20,8 @@ struct DroppedReports: Sendable {
             .bouncesDropped, severity: .warning, subject: "bounces",
             summary: "bounces cannot be delivered, most recently to a sender at \(last.domain)", says: last.reply,
             messages: count, effect: "dropped; the senders do not know that their mail failed",
-            baton: "reports this for \(DroppedReports.shownFor.short) after the last one",
-            you: "see the mail: baton find --state bounced · if the upstream rejects the bounces' sender, set "
+            automaticAction: "reports this for \(DroppedReports.shownFor.short) after the last one",
+            remedy: "see the mail: baton find --state bounced · if the upstream rejects the bounces' sender, set "
                 + "delivery.bounces.from to an address that it accepts")
     }
 }

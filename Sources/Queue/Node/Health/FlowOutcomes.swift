@@ -17,7 +17,7 @@ extension RecentFlow {
         of position: Int, in key: MessageKey, by lane: Int?, _ facts: DeliveryFacts, _ queue: borrowing MessageQueue,
         _ router: Router, _ outbound: borrowing Outbound, _ now: Now
     ) {
-        departed(at: now)
+        recordDeparture(at: now)
         let start = queue[key].start
         guard now.wall - start > router.timeToLeave,
             now.wall - queue[key].recipients[position].dueSince(start: start) > router.timeToLeave

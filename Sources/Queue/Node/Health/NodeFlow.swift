@@ -7,7 +7,7 @@ package import SMTP
 extension Node {
 
     /// Records that an authorised client was told to try again later. Only the host knows who is authorised.
-    package mutating func noteDeferredSubmission(
+    package mutating func recordDeferredSubmission(
         user: String, sender: Address?, client: String, reply: String, at now: Now
     ) {
         // A drain sends clients to other nodes on purpose.

@@ -31,7 +31,7 @@ struct RecentFlow: Sendable {
     private var rejectedInRow = 0
     private var rejectingDomains: Set<UInt64> = []
 
-    mutating func departed(at now: Now) {
+    mutating func recordDeparture(at now: Now) {
         (lastDeparture, rejectedInRow) = (now, 0)
         if !rejectingDomains.isEmpty { rejectingDomains = [] }
     }

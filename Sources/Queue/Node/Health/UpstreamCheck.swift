@@ -72,7 +72,9 @@ struct UpstreamCheck: Sendable {
 
     mutating func postpone(at now: Instant) { (requested, last) = (nil, now) }
 
-    mutating func note(_ sender: UsualSender, rejection: String?) { senders[sender.key] = (sender.address, rejection) }
+    mutating func record(_ sender: UsualSender, rejection: String?) {
+        senders[sender.key] = (sender.address, rejection)
+    }
 
     mutating func forget(_ sender: UsualSender) { senders[sender.key] = nil }
 

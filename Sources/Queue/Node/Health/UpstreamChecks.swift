@@ -60,7 +60,7 @@ struct UpstreamChecks: Sendable {
         sender.last = now
         senders[key] = sender
         connected(to: lane, at: now)
-        checks[lane]?.note(sender, rejection: nil)
+        checks[lane]?.record(sender, rejection: nil)
     }
 
     /// The most frequent first.
@@ -113,7 +113,7 @@ struct UpstreamChecks: Sendable {
             check.forgetSenders()
             for (index, sender) in senders.enumerated() {
                 let reply = session.replies.dropFirst(index).first
-                check.note(sender, rejection: reply?.isPermanent == true ? reply?.shortened.description : nil)
+                check.record(sender, rejection: reply?.isPermanent == true ? reply?.shortened.description : nil)
             }
         case .failure(let failure):
             let against = failure.reply.map { classifier.classify($0, at: failure.stage, provider: nil).against }

@@ -111,7 +111,7 @@ struct ClusterVersion: Sendable {
             // Wait for gossip: a peer that activates before it knows that all disks are marked would disconnect other nodes.
             let since = allMarkedSince ?? turn.now.instant
             allMarkedSince = since
-            guard isHeard || turn.now.instant - since >= cluster.settings.pulseInterval * 2 || live.isEmpty else {
+            guard isHeard || turn.now.instant - since >= cluster.settings.heartbeatInterval * 2 || live.isEmpty else {
                 return
             }
             allMarkedSince = nil

@@ -34,10 +34,10 @@ struct DiskDamage: Sendable {
                 Problem(
                     .journalDamaged, severity: .warning, summary: line,
                     effect: "readable messages are queued; those in the damaged part are lost on this node",
-                    baton:
+                    automaticAction:
                         "uses the other copies; if there are none, holds unreadable "
                         + "messages (baton queue list --state held)",
-                    you: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
+                    remedy: "check the disk: dmesg · *.damaged files are kept in the data directory for inspection"))
         }
         if let time = revertedAt, now - time < .hours(1) {
             problems.append(
@@ -45,8 +45,8 @@ struct DiskDamage: Sendable {
                     .diskReverted, severity: .warning,
                     summary: "the data directory went back to an earlier state, as after a revert to a snapshot",
                     effect: "if it started while other nodes were down, delivered or cancelled mail may have been sent",
-                    baton: "repairs its journals from the other nodes",
-                    you: "before stopping another node: baton wait --for can-lose-one"))
+                    automaticAction: "repairs its journals from the other nodes",
+                    remedy: "before stopping another node: baton wait --for can-lose-one"))
         }
         return problems
     }

@@ -13,7 +13,7 @@ struct DiskSpace: Sendable {
     /// Whether free space is below the minimum, or a write has failed for lack of space.
     private(set) var isLow = false
 
-    mutating func measured(free: ByteCount, total: ByteCount) {
+    mutating func recordMeasurement(free: ByteCount, total: ByteCount) {
         (self.free, self.total, isKnown) = (free, total, true)
     }
 
@@ -32,7 +32,7 @@ struct DiskSpace: Sendable {
             .diskLow, severity: .degraded,
             summary: "\(free) of \(total) free in the data directory",
             effect: "no mail is accepted (452) until space is freed; queued mail is still delivered",
-            baton: "accepts mail again as soon as there is enough space", you: "free some space: df -h")
+            automaticAction: "accepts mail again as soon as there is enough space", remedy: "free some space: df -h")
     }
 
     /// Whether to discard kept mail for space: this disk is nearly too full for new mail, or another replica's disk already is.

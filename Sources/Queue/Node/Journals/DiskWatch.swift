@@ -85,16 +85,17 @@ struct DiskWatch: Sendable {
                     ? "the disk has completed no write for \(silent.short)"
                     : "the disk was stalled and has not yet proved that it works",
                 effect: "the node accepts no mail (451) and stores no copies",
-                baton: isWithdrawn
+                automaticAction: isWithdrawn
                     ? "leaves its journals to the other nodes, and rejoins when the disk works again"
                     : "hands its journals over if enough other nodes have working disks, and otherwise waits for the disk",
-                you: remedy)
+                remedy: remedy)
         }
         return slowWait.map { wait in
             Problem(
                 .diskSlow, severity: .warning, summary: "writes to the disk take \(wait.short) or more",
                 effect: "mail is accepted and delivered more slowly whenever a commit needs this disk",
-                baton: "commits on the fastest majority of disks, and allows more time for takeovers", you: remedy)
+                automaticAction: "commits on the fastest majority of disks, and allows more time for takeovers",
+                remedy: remedy)
         }
     }
 }

@@ -38,7 +38,7 @@ struct Healer: Sendable {
 
     /// Returns the fraction of `cluster.healRate` to use, if it has changed.
     mutating func adaptRate(to acceptTimes: Histogram, during pass: Pass, at now: Instant) -> Double? {
-        pace.look(at: acceptTimes, isCopying: !pass.copying.isEmpty, now) ? pace.share : nil
+        pace.adapt(at: acceptTimes, isCopying: !pass.copying.isEmpty, now) ? pace.share : nil
     }
 
     mutating func end(_ pass: Pass, hasManyJournals: Bool, at now: Instant) {

@@ -8,7 +8,7 @@ struct HealingPace: Sendable {
     /// The fraction of `cluster.healRate` at which copying starts while clients are submitting mail.
     private static let first = 1.0 / 8
     /// The accept latency that is assumed until one has been measured.
-    private static let supposed = Duration.milliseconds(10)
+    private static let assumedLatency = Duration.milliseconds(10)
 
     /// A moving average of the 95th percentile of accept latency, measured while nothing was being copied.
     private var usual: Duration?
@@ -20,7 +20,7 @@ struct HealingPace: Sendable {
     private(set) var share = 1.0
 
     /// Updates `share` from the accept latencies. Returns true if it changed.
-    mutating func look(at accepts: Histogram, isCopying: Bool, _ now: Instant) -> Bool {
+    mutating func adapt(at accepts: Histogram, isCopying: Bool, _ now: Instant) -> Bool {
         let before = share
         if accepts.count > count {
             (count, lastAccept) = (accepts.count, now)
@@ -36,7 +36,7 @@ struct HealingPace: Sendable {
             share = HealingPace.first
         } else {
             // Tolerate one extra millisecond, so that noise on a fast disk does not slow healing.
-            let isBurden = slow > (usual ?? HealingPace.supposed) * 1.5 + .milliseconds(1)
+            let isBurden = slow > (usual ?? HealingPace.assumedLatency) * 1.5 + .milliseconds(1)
             share = isBurden ? max(share / 2, HealingPace.least) : min(share * 1.25, 1)
         }
         return share != before

@@ -8,19 +8,19 @@ internal import SMTP
 enum Pending: Sendable {
     case opened
     case tookOver
-    case accepted(MessageKey, since: Instant, Note.Accepted)
+    case accepted(MessageKey, since: Instant, LogEvent.Accepted)
     /// A piece of a stream has become durable.
     case piece(StreamID, bytes: UInt64)
     case attempt(ConnectionID, transaction: UInt64)
-    case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, Asker?)
-    indirect case command(MessageKey, Command.Verb, CommandRecord, Asker?)
-    indirect case kept(MessageKey, Record, Asker?)
+    case outcome(MessageKey, OutcomeRecord, DeliveryFacts, notice: MessageKey?, PendingAnswer?)
+    indirect case command(MessageKey, Command.Verb, CommandRecord, PendingAnswer?)
+    indirect case kept(MessageKey, Record, PendingAnswer?)
     case cursor(Ticket)
     case nothing
 }
 
 /// A command's ticket, and the answer to give once the command's frame is committed.
-struct Asker: Sendable {
+struct PendingAnswer: Sendable {
     let ticket: Ticket
     let answer: CommandAnswer
 }
@@ -66,7 +66,7 @@ struct HeldJournal: Sendable {
     /// The index in `RecentAccepts` of the node that opened the journal.
     private(set) var accepter = 0
     /// The offset up to which the journal's accepts are recorded in `RecentAccepts`.
-    private(set) var notedUpTo: UInt64 = 0
+    private(set) var recordedAcceptsEnd: UInt64 = 0
     /// Whether this copy has the `retire` frame, which proves that all its accepts were committed.
     private(set) var hasRetire = false
     private(set) var role = Role.replica
@@ -150,7 +150,7 @@ struct HeldJournal: Sendable {
     // MARK: What frames show
 
     mutating func setAccepter(_ index: Int) { accepter = index }
-    mutating func recordAccepts(upTo end: UInt64) { notedUpTo = end }
+    mutating func recordAccepts(upTo end: UInt64) { recordedAcceptsEnd = end }
     mutating func recordWriter(_ node: String) { lastWriter = node }
     mutating func seal() { isSealed = true }
     mutating func retire() { hasRetire = true }

@@ -58,7 +58,7 @@ extension JournalTable {
             }
         }
         let listsFinished = retained.count > self[id]?.retained ?? 0
-        self[id]?.usage.noteCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
+        self[id]?.usage.recordCheckpoint(frame.offset..<frame.end, listsFinished: listsFinished)
     }
 
     mutating func fold(

@@ -106,7 +106,7 @@ struct JournalTable: Sendable {
         (upcoming, openedAt) = (id, now)
     }
 
-    mutating func moveOn() {
+    mutating func switchToUpcoming() {
         current = upcoming
         upcoming = nil
     }
@@ -210,9 +210,9 @@ struct JournalTable: Sendable {
     }
 
     /// Notes an accept in the unwritten frames, so that its message can later be sent from memory.
-    mutating func noteAccept(of message: MessageKey, in id: JournalID) { held[key(id)].accepts.append(message) }
+    mutating func recordAccept(of message: MessageKey, in id: JournalID) { held[key(id)].accepts.append(message) }
 
-    mutating func noteClusterFrame(in id: JournalID) { held[key(id)].hasClusterFrames = true }
+    mutating func recordClusterFrame(in id: JournalID) { held[key(id)].hasClusterFrames = true }
 
     mutating func popUnwritten() -> JournalID? { unwritten.popLast() }
 
@@ -285,11 +285,11 @@ struct JournalTable: Sendable {
     func isReclaimed(_ id: JournalID) -> Bool { held[key(id)].reclaimedFrom != nil }
 
     /// Whether the journal's index is being rebuilt.
-    func isScanned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].scan != nil } ?? false }
+    func isBeingScanned(_ id: JournalID) -> Bool { index(id).map { held[keys[$0]].scan != nil } ?? false }
 
     /// Marks the accept ending at `end` as seen. Returns the accepting node's index in `RecentAccepts`; nil if already seen.
-    mutating func noteAccept(endingAt end: UInt64, in id: JournalID) -> Int? {
-        guard let index = index(id), end > held[keys[index]].notedUpTo else { return nil }
+    mutating func recordAccept(endingAt end: UInt64, in id: JournalID) -> Int? {
+        guard let index = index(id), end > held[keys[index]].recordedAcceptsEnd else { return nil }
         held[keys[index]].recordAccepts(upTo: end)
         return held[keys[index]].accepter
     }
@@ -321,7 +321,7 @@ struct JournalTable: Sendable {
     }
 
     /// Whether the journal needs a checkpoint. Replicas keep these timers too, so that a takeover does not delay the checkpoint.
-    mutating func isCheckpointDue(
+    mutating func reviewCheckpoint(
         _ id: JournalID, _ cluster: ClusterNode, _ diskSpace: DiskSpace, _ configuration: NodeConfiguration, _ now: Now
     ) -> Bool {
         guard var usage = usage(of: id), usage.finished > 0 else { return false }

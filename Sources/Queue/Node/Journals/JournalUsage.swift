@@ -51,7 +51,7 @@ struct JournalUsage: Sendable {
     }
 
     /// - Parameter listsFinished: The checkpoint retains finished messages, so another one must follow.
-    mutating func noteCheckpoint(_ frame: Range<UInt64>, listsFinished: Bool) {
+    mutating func recordCheckpoint(_ frame: Range<UInt64>, listsFinished: Bool) {
         // Messages that finished before `droppedBefore` are dropped: no checkpoint retains those finished before the previous one.
         let droppedBefore = listsFinished ? checkpoint?.lowerBound : frame.lowerBound
         (checkpoint, isCompacted, hasFailed) = (frame, false, false)

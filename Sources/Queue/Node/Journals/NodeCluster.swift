@@ -18,14 +18,14 @@ extension Node {
     private mutating func carryOut(_ effect: ClusterEffect) {
         switch effect {
         case .request(let request): turn.emit(.cluster(request))
-        case .won(let journal, let epoch, _, let predecessor): won(journal, epoch, predecessor)
+        case .won(let journal, let epoch, _, let predecessor): becomeOwner(journal, epoch, predecessor)
         case .committed(let journal, _, let offset): committed(journal, upTo: offset)
-        case .lost(let journal, let epoch, let reason): lost(journal, epoch, reason)
+        case .lost(let journal, let epoch, let reason): loseOwnership(journal, epoch, reason)
         case .replicated(let journal, _, let bytes, let frames): replicated(journal, bytes, frames)
         case .unwound(let journal, let end): scanAgain(journal, upTo: end)
-        case .retired(let journal): retired(journal)
+        case .retired(let journal): removeRetired(journal)
         case .lateOutcome(let outcome): lateOutcomeReceived(outcome)
-        case .died(let peer): died(peer)
+        case .died(let peer): handleDeath(peer)
         case .reverted(let witness):
             cluster.dateRevert(now.wall)
             damage.recordRevert(at: now.instant)
@@ -48,7 +48,7 @@ extension Node {
 
     // MARK: Owning
 
-    private mutating func won(_ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor) {
+    private mutating func becomeOwner(_ id: JournalID, _ epoch: UInt64, _ predecessor: Predecessor) {
         journals.add(id)
         guard let replica = cluster.journals[id] else { return }
         journals[id]?.own(epoch: epoch, end: replica.copy.end, after: predecessor, at: turn.now.instant)
@@ -73,7 +73,7 @@ extension Node {
 
     /// Handles the loss of a journal: rejects its uncommitted submissions, stops its transactions, and rebuilds its
     /// index from the copy.
-    private mutating func lost(_ id: JournalID, _ epoch: UInt64, _ reason: LossReason) {
+    private mutating func loseOwnership(_ id: JournalID, _ epoch: UInt64, _ reason: LossReason) {
         guard journals.isOwned(id), journals[id]?.epoch == epoch else { return }
         if reason == .released {
             turn.log(.handedOver(id, epoch: epoch))
@@ -88,15 +88,15 @@ extension Node {
         }
         journals[id]?.discardUnwritten()
         for stream in arrivals.end(in: id) { turn.emit(.streamLost(stream)) }
-        while let pending = journals[id]?.abandonPending() { void(pending, in: id, epoch) }
+        while let pending = journals[id]?.abandonPending() { abandon(pending, in: id, epoch) }
         orphanTransactions(of: id, epoch)
         journals.disown(id)
         if reason != .buried, let end = journals[id]?.end { scanAgain(id, upTo: end) }
-        moveOn()
+        ensureCurrentJournal()
     }
 
     /// Cancels an action whose commit this node will not see, and responds to whoever waits for it.
-    private mutating func void(_ pending: Pending, in id: JournalID, _ epoch: UInt64) {
+    private mutating func abandon(_ pending: Pending, in id: JournalID, _ epoch: UInt64) {
         switch pending {
         case .accepted(let key, _, _):
             guard queue.contains(key), let ticket = queue[key].takeTicket() else { return }
@@ -105,17 +105,17 @@ extension Node {
             turn.emit(.answer(ticket, .refused(reply)))
             let message = queue[key].id
             journals[id]?.recordRefusal(of: message)
-        case .outcome(_, let record, _, _, let asker):
+        case .outcome(_, let record, _, _, let pendingAnswer):
             sendLateOutcomes(record, in: id, epoch)
-            if let asker { turn.emit(.commandAnswer(asker.ticket, .undecided)) }
-        case .command(_, _, _, let asker), .kept(_, _, let asker):
-            if let asker { turn.emit(.commandAnswer(asker.ticket, .undecided)) }
+            if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
+        case .command(_, _, _, let pendingAnswer), .kept(_, _, let pendingAnswer):
+            if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, .undecided)) }
         case .cursor(let ticket): turn.emit(.recorded(ticket, refused: "The journal has changed its owner"))
         case .opened, .tookOver, .piece, .attempt, .nothing: break
         }
     }
 
-    private mutating func retired(_ id: JournalID) {
+    private mutating func removeRetired(_ id: JournalID) {
         journals.forgetMessages(of: id, &queue, &waits, &kept, now)
         // A copy without the `retire` frame may have had accepts that were never committed.
         if journals[id]?.hasRetire == false { duplicates.accepts.cut(id, to: 0) }
@@ -127,7 +127,7 @@ extension Node {
 
     // MARK: Peers
 
-    private mutating func died(_ peer: ReplicaID) {
+    private mutating func handleDeath(_ peer: ReplicaID) {
         if peers.recordDeath(of: peer) { turn.log(.peerDown(peer, isProved: true)) }
         // A dead process sends no late outcomes, so stop waiting for them.
         for id in journals.all where journals[id]?.predecessor == .released(peer) {
@@ -153,11 +153,11 @@ extension Node {
     package func live(at now: Now) -> [ReplicaID] { cluster.live(at: now.instant) }
 
     package func address(of peer: ReplicaID) -> String? {
-        says("address", of: peer).map { String(decoding: $0, as: UTF8.self) }
+        gossipValue("address", of: peer).map { String(decoding: $0, as: UTF8.self) }
     }
 
     /// The value that a peer has published by gossip under this key.
-    package func says(_ key: String, of peer: ReplicaID) -> [UInt8]? { cluster.gossip.value(key, of: peer) }
+    package func gossipValue(_ key: String, of peer: ReplicaID) -> [UInt8]? { cluster.gossip.value(key, of: peer) }
 
     /// Whether an operator has declared this disk permanently gone.
     package func isForgotten(_ disk: ReplicaID, at now: Now) -> Bool {

@@ -26,7 +26,7 @@ extension Node {
         guard compactor.beginReview(at: now.instant) else { return }
         var budget = Node.checkpointsPerReview
         for id in journals.all
-        where journals.isCheckpointDue(id, cluster, diskSpace, configuration, now) && budget > 0
+        where journals.reviewCheckpoint(id, cluster, diskSpace, configuration, now) && budget > 0
             && mayAppendCheckpoint(to: id)
         {
             appendCheckpoint(to: id)
@@ -37,7 +37,7 @@ extension Node {
 
     /// Drops every message that is finished now from the journals that this node owns or takes over, without the usual delay.
     mutating func compactPromptly(ownedOnly: Bool) {
-        for id in journals.all where journals[id]?.usage.finished != 0 || journals.isScanned(id) {
+        for id in journals.all where journals[id]?.usage.finished != 0 || journals.isBeingScanned(id) {
             if ownedOnly, journals[id]?.isOwned != true { continue }
             let end = cluster.journals[id]?.copy.end ?? 0
             journals[id]?.usage.requestCheckpoint(after: end)
@@ -82,7 +82,7 @@ extension Node {
         journals.repeatCursor(of: id, turn)
         let start = journals.end(of: id)
         let end = journals.append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)
-        journals[id]?.usage.noteCheckpoint(start..<end, listsFinished: retained.count > unfinished)
+        journals[id]?.usage.recordCheckpoint(start..<end, listsFinished: retained.count > unfinished)
         journals[id]?.usage.countFinished(bytes: uncollected.reduce(0) { $0 + $1.size })
     }
 

@@ -12,7 +12,7 @@ extension Node {
         let limit = DiskWatch.stallLimit(lease: configuration.lease)
         let wasStalled = diskWatch.isStalled
         diskWatch.sample(
-            isPending: cluster.isWaitingForDisk(), interval: cluster.settings.pulseInterval, limit: limit,
+            isPending: cluster.isWaitingForDisk(), interval: cluster.settings.heartbeatInterval, limit: limit,
             at: now.instant)
         if diskWatch.isStalled != wasStalled { turn.log(wasStalled ? .diskResumed : .diskStalled) }
         if let value = diskStalls.publish(diskWatch) { cluster.describe(Node.diskWaitKey, value) }

@@ -18,7 +18,7 @@ extension Node {
                     .cluster(.stop("journal \(id): the frame at \(frame.offset) is complete but cannot be decoded")))
                 return
             }
-            if journals.isScanned(id) {
+            if journals.isBeingScanned(id) {
                 journals[id]?.applyAfterScan(scanned)
             } else {
                 fold(scanned, of: id)
@@ -60,7 +60,7 @@ extension Node {
         journals[id]?.endScan()
         for frame in scan.later { fold(frame, of: id) }
         // The takeover may have been committed during the scan.
-        if cluster.isActive(id) { tookOver(id) }
+        if cluster.isActive(id) { completeTakeover(id) }
     }
 
 }

@@ -27,12 +27,12 @@ extension Node {
 
     /// Announces the new state, claims no more journals, and frees the connections that are not in use.
     mutating func stopTakingWork() {
-        describeSelf()
+        publishState()
         run(.mayClaim(false))
         for key in outbound.lanes.indices.flatMap({ outbound.lanes[$0].pool.idle }) {
             outbound.close(key, &queue, &router, &turn)
         }
-        for lane in outbound.lanes.indices { outbound.takeBackAhead(lane, &turn) }
+        for lane in outbound.lanes.indices { outbound.interruptUnstarted(lane, &turn) }
     }
 
     /// Called when no client is still sending a message, so that the journal for new mail may be released too.
@@ -60,13 +60,13 @@ extension Node {
 
     mutating func serveAgain() {
         state = .serving
-        describeSelf()
+        publishState()
         run(.mayClaim(true))
         for id in journals.all where cluster.isActive(id) {
             for key in journals.unfinished(in: id, queue) { queue.schedule(key) }
         }
         beginDueTries()
-        moveOn()
+        ensureCurrentJournal()
     }
 
     /// Releases every journal with nothing in flight. The node is drained when it owns none. If a claim sent before the drain wins
@@ -91,7 +91,7 @@ extension Node {
             return
         }
         state = .drained
-        describeSelf()
+        publishState()
         turn.emit(.drained)
     }
 }

@@ -8,10 +8,10 @@ extension Node {
     // MARK: Opening
 
     /// Ensures that there is, or soon will be, a journal for new mail, by switching to the upcoming one or opening one.
-    mutating func moveOn() {
+    mutating func ensureCurrentJournal() {
         guard state == .serving, recovery.isOver else { return }
         if journals.current == nil, let next = journals.upcoming, cluster.isActive(next) {
-            journals.moveOn()
+            journals.switchToUpcoming()
             journals.checkReplicaSpace(cluster)
             damage.beginMoving(queue, &journals, cluster, &turn)
         }
@@ -24,7 +24,7 @@ extension Node {
         guard journals.upcoming == nil else { return }
         if let current = journals.current {
             // Replace a journal that has permanently lost a copy, but only if a full set of live replicas is available.
-            guard cluster.isLacking(current), let replicas = replicasOfNext(now),
+            guard cluster.isLacking(current), let replicas = replicasForNewJournal(now),
                 Set(cluster.live(at: now.instant)).isSuperset(of: replicas)
             else { return }
         }
@@ -33,14 +33,14 @@ extension Node {
 
     /// Opens the upcoming journal, if the disk has space and a majority of its replicas is alive.
     private mutating func openJournal() {
-        guard diskSpace.isKnown, !diskSpace.isLow, let replicas = replicasOfNext(now) else { return }
+        guard diskSpace.isKnown, !diskSpace.isLow, let replicas = replicasForNewJournal(now) else { return }
         let id = JournalID(identifiers.next(at: now.wall))
         journals.opened(id, at: now.instant)
         run(.open(id, replicas))
     }
 
     /// The replica set for a journal opened now; nil while too few nodes are known or alive (`protocol.md`, 'Opening').
-    func replicasOfNext(_ now: Now) -> [ReplicaID]? {
+    func replicasForNewJournal(_ now: Now) -> [ReplicaID]? {
         let live = Set(cluster.live(at: now.instant))
         // Check this first: without a majority this function runs after every event, and `journalLoads` visits every journal.
         guard live.count > configuration.replicas / 2 else { return nil }
@@ -53,7 +53,7 @@ extension Node {
     }
 
     /// Publishes this node's state and features by gossip. Peers use them to choose replicas.
-    mutating func describeSelf() {
+    mutating func publishState() {
         versions.announce(&cluster)
         cluster.describe("state", Array(state.rawValue.utf8))
         cluster.describe("disk", Array((diskSpace.isLow ? "low" : "ok").utf8))
@@ -68,7 +68,7 @@ extension Node {
     /// Appends a frame that changes the core's state. The caller may query that next, so it is passed on at once.
     mutating func appendForCore(_ record: Record, to id: JournalID, then pending: Pending = .nothing) {
         journals.append(record, to: id, then: pending)
-        journals.noteClusterFrame(in: id)
+        journals.recordClusterFrame(in: id)
         writeAppended()
     }
 
@@ -95,8 +95,8 @@ extension Node {
     private mutating func follow(_ pending: Pending, in id: JournalID) {
         switch pending {
         case .opened: opened(id)
-        case .tookOver: tookOver(id)
-        case .accepted(let key, let since, let note): acceptCommitted(key, since: since, note)
+        case .tookOver: completeTakeover(id)
+        case .accepted(let key, let since, let logEvent): acceptCommitted(key, since: since, logEvent)
         case .piece(let stream, let bytes): turn.emit(.streamDurable(stream, bytes: bytes))
         case .attempt(let connection, let transaction):
             guard outbound.commitAttempt(of: transaction, at: now.instant) else { return }
@@ -105,7 +105,7 @@ extension Node {
             outcomeCommitted(key, record, facts, notice: notice, ticket)
         case .command(let key, let verb, let record, let ticket):
             commandCommitted(key, verb, record, ticket)
-        case .kept(let key, let record, let asker): keptCommitted(key, record, asker)
+        case .kept(let key, let record, let pendingAnswer): keptCommitted(key, record, pendingAnswer)
         case .cursor(let ticket):
             journals[id]?.producer.endRequest()
             turn.emit(.recorded(ticket, refused: nil))
@@ -115,7 +115,7 @@ extension Node {
 
     private mutating func opened(_ id: JournalID) {
         turn.log(.opened(id))
-        moveOn()
+        ensureCurrentJournal()
         if let current = journals.current, current != id { rollIfFull() }
         journals.appendFirstCursor(to: id, &queue)
         // Seal the journal unless it takes clients' mail. It may be a producer's, have opened too late, or been empty at start-up.
@@ -137,7 +137,7 @@ extension Node {
         guard let next = journals.upcoming, cluster.isActive(next),
             end >= limit || unfinished >= mostUnfinished || cluster.isLacking(id)
         else { return }
-        journals.moveOn()
+        journals.switchToUpcoming()
         journals.checkReplicaSpace(cluster)
         sealIfUnused(id)
     }
@@ -166,14 +166,14 @@ extension Node {
 
     mutating func diskMeasured(free: ByteCount, total: ByteCount) {
         diskWatch.recordResponse()
-        diskSpace.measured(free: free, total: total)
+        diskSpace.recordMeasurement(free: free, total: total)
         setDiskLow(diskSpace.isBelowMark(configuration))
-        if diskSpace.isLow { removeCancelled() } else { moveOn() }
+        if diskSpace.isLow { removeCancelled() } else { ensureCurrentJournal() }
     }
 
     mutating func setDiskLow(_ isLow: Bool) {
         diskSpace.setLow(isLow, &turn)
-        describeSelf()
+        publishState()
     }
 
 }

@@ -65,7 +65,7 @@ extension Node {
         // This process has restarted, and other nodes may have too, so any recent 250 reply may have been lost.
         duplicates.accepts.doubtAll()
         state = .serving
-        describeSelf()
+        publishState()
         applyRecords()
         tick()
     }
@@ -74,14 +74,14 @@ extension Node {
 
     /// Completes a committed takeover: schedules the journal's messages, and applies `delivery.uncertain` to the
     /// uncertain ones.
-    mutating func tookOver(_ id: JournalID) {
+    mutating func completeTakeover(_ id: JournalID) {
         guard let held = journals[id], held.scan == nil, !held.isTakenOver else { return }
         journals[id]?.completeTakeover()
         let keys = journals.unfinished(in: id, queue)
         if journals.hasProducer(id) { journals[id]?.producer.track(only: keys) }
         let uncertain = keys.filter { queue.hasOpenAttempt($0) }
         let unanswered = markUnanswered(among: keys, in: id)
-        takenOver(id, keys.count, uncertain: Set(uncertain + unanswered).count)
+        recordTakeover(id, keys.count, uncertain: Set(uncertain + unanswered).count)
         duplicates.confirmAccepts(in: id, cluster, &turn)
         for key in uncertain {
             markOpenAttempts(of: key)
@@ -119,7 +119,7 @@ extension Node {
         retireIfFinished(id)
     }
 
-    private mutating func takenOver(_ id: JournalID, _ count: Int, uncertain: Int) {
+    private mutating func recordTakeover(_ id: JournalID, _ count: Int, uncertain: Int) {
         guard let held = journals[id] else { return }
         statistics.count(\.takeovers)
         let from = held.lastWriter
@@ -135,7 +135,7 @@ extension Node {
     }
 
     /// Logs the first delivery after a takeover, which ends the outage from a user's point of view.
-    mutating func noteReclaimed(_ id: JournalID) {
+    mutating func logFirstDelivery(_ id: JournalID) {
         guard let held = journals[id] else { return }
         journals[id]?.recordFirstDelivery()
         transfers.resetTurnover(of: id)

@@ -10,18 +10,19 @@ extension JournalTable {
     /// Appends a command's frame and applies it in memory before the commit, so that no try contradicts the command and no earlier
     /// command's commit undoes it. Any attempt that the command allows comes later in the journal, and so commits later.
     mutating func append(
-        _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey, _ asker: Asker?,
+        _ verb: Command.Verb, _ command: Command, to recipients: [Int], of key: MessageKey,
+        _ pendingAnswer: PendingAnswer?,
         _ queue: inout MessageQueue, _ now: Now
     ) {
         // Split a list that is too long for one frame: older versions imported messages with any number of recipients.
         let most = RecipientPolicy.maximumRecipients
         guard recipients.count <= most else {
             append(verb, command, to: Array(recipients[..<most]), of: key, nil, &queue, now)
-            return append(verb, command, to: Array(recipients[most...]), of: key, asker, &queue, now)
+            return append(verb, command, to: Array(recipients[most...]), of: key, pendingAnswer, &queue, now)
         }
         let (frame, record) = queue[key].apply(verb, command, to: recipients, now)
         if record.removal != nil { queue.recordCancellation(of: key) }
-        append(frame, to: queue[key].journal, then: .command(key, verb, record, asker))
+        append(frame, to: queue[key].journal, then: .command(key, verb, record, pendingAnswer))
     }
 
     mutating func appendCancel(_ key: MessageKey, by: String, reason: String, _ queue: inout MessageQueue, _ now: Now) {

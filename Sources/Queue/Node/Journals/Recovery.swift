@@ -54,7 +54,7 @@ struct Recovery: Sendable {
     ) rethrows -> (Repair, salvaged: SalvageReport?) {
         guard let fault = scan.damage else { return (.none, nil) }
         if turn.has(.flipTakenForTorn), !scan.framesAfterDamage { return (.cut(to: scan.end, isMarked: false), nil) }
-        effects.append(.note(.damage(id, at: fault.at, reason: fault.description)))
+        effects.append(.log(.damage(id, at: fault.at, reason: fault.description)))
         damage.report("journal \(id): \(fault.description)")
         // Check the configuration too: a copy that has lost its `open` frame does not name its replicas.
         let isAlone = configuration.replicas == 1 && found[id]?.copy.replicas?.count ?? 1 == 1

@@ -10,7 +10,7 @@ extension JournalTable {
         id: JournalID, epoch: UInt64, range: Range<UInt64>
     )] {
         var found: [(id: JournalID, epoch: UInt64, range: Range<UInt64>)] = []
-        for id in all where cluster.isActive(id) && awaitsCollection(id, records, turn) && !isScanned(id) {
+        for id in all where cluster.isActive(id) && awaitsCollection(id, records, turn) && !isBeingScanned(id) {
             guard let start = self[id]?.events.collected, let applied = self[id]?.applied else { continue }
             found.append((id, epoch(of: id), start..<max(start, min(applied, cluster.storedEnd(of: id)))))
         }

@@ -341,8 +341,8 @@ struct Destinations: Sendable {
             looks -= 1
             let isIdle = all[key].parked.isEmpty && all[key].inProgress == 0
             let isOld = now - all[key].lastHeard > Destinations.memory
-            let makesWay = index.count >= Destinations.limit && all[key].phase == .counting
-            if isIdle, isOld || makesWay { forget(key) } else { known.append(key) }
+            let isEvictable = index.count >= Destinations.limit && all[key].phase == .counting
+            if isIdle, isOld || isEvictable { forget(key) } else { known.append(key) }
         }
     }
 

@@ -55,7 +55,7 @@ extension SMTP.RecipientResult {
     fileprivate var isHeardOf: Bool {
         switch outcome {
         case .delivered: true
-        case .failed(let reply): !reply.speaksOfUpstream(at: stage)
+        case .failed(let reply): !reply.concernsUpstream(at: stage)
         case .deferred, .notSent, .unanswered: false
         }
     }

@@ -88,7 +88,7 @@ extension Waits {
     }
 
     /// Stops counting a job against its destination's window, because its result says nothing about the destination.
-    mutating func uncount(_ job: JobKey, _ queue: inout MessageQueue, _ now: Now) {
+    mutating func leaveDestinationWindow(_ job: JobKey, _ queue: inout MessageQueue, _ now: Now) {
         if let destination = queue.jobs[job].leaveWindow() {
             destinations.ended(destination, hadEvidence: true, at: now.instant)
         }

@@ -120,7 +120,9 @@ struct Message: ~Copyable, Sendable {
                 traits.insert(.silent)
                 hasWarned = true
             }
-            if case let categories = accept.categories, !categories.isEmpty { except().categories = categories }
+            if case let categories = accept.categories, !categories.isEmpty {
+                ensureException().categories = categories
+            }
         }
         if isScheduled { scheduleStart(now) }
         if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
@@ -269,7 +271,7 @@ struct Message: ~Copyable, Sendable {
 
     mutating func park(_ recipient: Int, at domain: UInt64, under entry: ParkedKey) {
         recipients[recipient].state = .parked(entry)
-        if recipients.count > Message.mostSearchedRecipients { except().parkedEntries[domain] = entry }
+        if recipients.count > Message.mostSearchedRecipients { ensureException().parkedEntries[domain] = entry }
     }
 
     /// When the next recipient is due or a cancelled one is removed, whichever comes first.
@@ -310,7 +312,7 @@ extension Message {
         var isMarked = false
     }
 
-    private mutating func except() -> Exception {
+    private mutating func ensureException() -> Exception {
         let known = exception ?? Exception()
         exception = known
         return known
@@ -332,36 +334,36 @@ extension Message {
     /// starts here.
     var start: WallTime {
         get { exception?.start ?? accepted }
-        set { except().start = newValue }
+        set { ensureException().start = newValue }
     }
 
     /// A command that waits for the message's running transactions to end.
     var pendingCommand: PendingCommand? {
         get { exception?.pendingCommand }
-        set { if newValue != nil || exception != nil { except().pendingCommand = newValue } }
+        set { if newValue != nil || exception != nil { ensureException().pendingCommand = newValue } }
     }
 
     /// The number of delivered recipients that are kept (`KeptMail`).
     var keptCount: Int32 {
         get { exception?.keptCount ?? 0 }
-        set { except().keptCount = newValue }
+        set { ensureException().keptCount = newValue }
     }
 
     /// Whether the message is finished, and remains in the index only for its kept recipients.
     var isOnlyKept: Bool {
         get { exception?.isOnlyKept ?? false }
-        set { except().isOnlyKept = newValue }
+        set { ensureException().isOnlyKept = newValue }
     }
 
     var wasResent: Bool {
         get { exception?.wasResent ?? false }
-        set { except().wasResent = newValue }
+        set { ensureException().wasResent = newValue }
     }
 
     /// Whether operators see it as uncertain. `isUncertain` covers only this message's own attempts.
     var isPossibleDuplicate: Bool { isUncertain || exception?.isMarked == true }
 
-    mutating func markAsPossibleDuplicate() { except().isMarked = true }
+    mutating func markAsPossibleDuplicate() { ensureException().isMarked = true }
 
     var hasRemovals: Bool { exception?.removals.isEmpty == false }
 
@@ -378,14 +380,16 @@ extension Message {
     mutating func hold(_ recipient: Int, removingAt time: Now?) {
         if let time {
             let removal = Removal(at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
-            except().removals[recipient] = removal
+            ensureException().removals[recipient] = removal
         } else {
             exception?.removals[recipient] = nil
         }
         recipients[recipient].state = .held
     }
 
-    mutating func postponeRemoval(of recipient: Int, until due: Instant) { except().removals[recipient]?.at = due }
+    mutating func postponeRemoval(of recipient: Int, until due: Instant) {
+        ensureException().removals[recipient]?.at = due
+    }
 }
 
 extension Address {

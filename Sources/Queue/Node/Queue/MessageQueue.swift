@@ -100,7 +100,7 @@ struct MessageQueue: ~Copyable, Sendable {
 
     /// Whether a scheduled message must still wait. Rechecks the wall clock, which may have changed since the due time
     /// was computed.
-    mutating func isHeldBack(_ key: MessageKey, _ clock: ClockState, _ now: Now) -> Bool {
+    mutating func holdBackIfScheduled(_ key: MessageKey, _ clock: ClockState, _ now: Now) -> Bool {
         guard let due = self[key].nextDue, due <= now.instant else { return true }
         let start = self[key].requestedStart(now)
         if let later = clock.postponement(of: start, now) {

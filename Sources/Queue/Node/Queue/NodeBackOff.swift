@@ -11,7 +11,7 @@ extension Node {
     // MARK: Releasing and expiring
 
     /// Applies failed probes to the parked messages, and starts those that may be tried now.
-    mutating func attendDestinations() {
+    mutating func reviewDestinations() {
         guard state == .serving else { return }
         var turns = Node.parkedPerTurn
         while let probe = waits.destinations.failedProbes.first, turns > 0 {
@@ -60,7 +60,7 @@ extension Node {
                 now)
             {
                 // This job only reports the expiry or warning, so it is not a probe. After a warning the mail is parked again.
-                waits.uncount(job, &queue, now)
+                waits.leaveDestinationWindow(job, &queue, now)
                 let verdict = isOver ? Verdict.expired(probe.reply) : .stillWaiting(probe.reply)
                 end(job, with: queue.jobs[job].recipients.map { ($0, verdict) })
             }

@@ -76,8 +76,8 @@ extension Node {
             turn.emit(.commandAnswer(pending.ticket, .nothingToDo))
             return
         }
-        let asker = Asker(ticket: pending.ticket, answer: .done)
-        journals.append(.release, pending.command, to: released, of: key, asker, &queue, now)
+        let pendingAnswer = PendingAnswer(ticket: pending.ticket, answer: .done)
+        journals.append(.release, pending.command, to: released, of: key, pendingAnswer, &queue, now)
         beginTry(key)
     }
 
@@ -85,10 +85,12 @@ extension Node {
     private mutating func restore(_ key: MessageKey, _ pending: PendingCommand) {
         let held = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == true }
         let free = pending.targets.filter { queue[key].removal(of: $0)?.wasHeld == false }
-        let (command, asker) = (pending.command, Asker(ticket: pending.ticket, answer: .done))
-        if !held.isEmpty { journals.append(.hold, command, to: held, of: key, free.isEmpty ? asker : nil, &queue, now) }
+        let (command, pendingAnswer) = (pending.command, PendingAnswer(ticket: pending.ticket, answer: .done))
+        if !held.isEmpty {
+            journals.append(.hold, command, to: held, of: key, free.isEmpty ? pendingAnswer : nil, &queue, now)
+        }
         guard !free.isEmpty else { return }
-        journals.append(.release, command, to: free, of: key, asker, &queue, now)
+        journals.append(.release, command, to: free, of: key, pendingAnswer, &queue, now)
         beginTry(key)
     }
 
@@ -96,26 +98,26 @@ extension Node {
     mutating func carryOutPending(_ key: MessageKey) {
         guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
         let command = pending.command
-        let asker = Asker(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
+        let pendingAnswer = PendingAnswer(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)
         queue[key].endCommand()
         // Reschedule the message, because `stopJobs` also stopped the recipients that the command does not apply to.
         defer { if queue.contains(key) { queue.schedule(key) } }
         let left = pending.targets.filter { !queue[key].recipients[$0].isFinished }
         guard !left.isEmpty else {
             let isSent = pending.targets.contains { queue[key].recipients.state($0) == .finished(.delivered) }
-            turn.emit(.commandAnswer(asker.ticket, isSent ? .sent : .nothingToDo))
+            turn.emit(.commandAnswer(pendingAnswer.ticket, isSent ? .sent : .nothingToDo))
             return
         }
         switch command.verb {
         case .hold:
             let free = left.filter { queue[key].recipients[$0].state != .held }
             guard !free.isEmpty else {
-                turn.emit(.commandAnswer(asker.ticket, pending.wasUnanswered ? .unanswered : .nothingToDo))
+                turn.emit(.commandAnswer(pendingAnswer.ticket, pending.wasUnanswered ? .unanswered : .nothingToDo))
                 return
             }
-            journals.append(.hold, command, to: free, of: key, asker, &queue, now)
-        case .cancel: journals.append(.cancel, command, to: left, of: key, asker, &queue, now)
-        case .redirect: journals.append(.redirect, command, to: left, of: key, asker, &queue, now)
+            journals.append(.hold, command, to: free, of: key, pendingAnswer, &queue, now)
+        case .cancel: journals.append(.cancel, command, to: left, of: key, pendingAnswer, &queue, now)
+        case .redirect: journals.append(.redirect, command, to: left, of: key, pendingAnswer, &queue, now)
         case .bounce:
             // Keep the command pending until the outcome is written, so that no try begins while the header is read.
             queue[key].begin(pending)
@@ -123,7 +125,8 @@ extension Node {
                 command.reason.isEmpty
                 ? "Returned by the postmaster" : command.reason.truncated(toBytes: Node.commandTextLimit)
             var settlement = Settlement(
-                message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) }, asker: asker)
+                message: key, job: nil, verdicts: left.map { (UInt32($0), .givenUp(reason)) },
+                pendingAnswer: pendingAnswer)
             finish(&settlement)
         case .retry, .release, .restore, .resend: break
         }
@@ -132,7 +135,9 @@ extension Node {
     /// The name recorded in place of an operator's when Baton acts by itself.
     static let ownName = "baton"
 
-    mutating func commandCommitted(_ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ asker: Asker?) {
+    mutating func commandCommitted(
+        _ key: MessageKey, _ verb: Command.Verb, _ record: CommandRecord, _ pendingAnswer: PendingAnswer?
+    ) {
         queue[key].countCommittedFrame()
         let targets = record.recipients.map { Int($0) }
         switch verb {
@@ -147,13 +152,13 @@ extension Node {
                 turn.log(.result(statistics.commandResult(key, recipient, verb, text, queue, journals, now)))
             }
         }
-        if let asker { turn.emit(.commandAnswer(asker.ticket, asker.answer)) }
+        if let pendingAnswer { turn.emit(.commandAnswer(pendingAnswer.ticket, pendingAnswer.answer)) }
         if verb == .redirect, state == .serving { beginTry(key, forcing: targets) }
         removeIfFinished(key)
     }
 
     mutating func enableUpstream(_ lane: Int, _ isEnabled: Bool) {
-        if !isEnabled { outbound.takeBackAhead(lane, &turn) }
+        if !isEnabled { outbound.interruptUnstarted(lane, &turn) }
         router.monitor.setEnabled(isEnabled, lane)
         if isEnabled {
             router.monitor.probeNow(lane, at: now.instant)

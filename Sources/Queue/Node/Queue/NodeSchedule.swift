@@ -34,7 +34,7 @@ extension Node {
             journals.removeUnrestored(of: key, &queue, diskSpace, clock, now)
             if queue[key].isCancelled { return queue.schedule(key) }
         }
-        if queue[key].isScheduled, queue.isHeldBack(key, clock, now) { return queue.schedule(key) }
+        if queue[key].isScheduled, queue.holdBackIfScheduled(key, clock, now) { return queue.schedule(key) }
         decideOpenAttempts(key)
         if isQuarantined(key) { return holdQuarantined(key) }
         if stored == nil, suppressions.beginLookup(key, forcing: forced, queue, configuration, &turn) { return }

@@ -10,6 +10,6 @@ extension Node {
             waits.destinations.probeAll()
         }
         waits.stalled.beginPass(returned: Router.Mask.only(lane))
-        attendStalled()
+        reviewStalledMessages()
     }
 }

@@ -59,7 +59,7 @@ extension Waits {
 
     /// Records for each recipient domain of a transaction whether it responded normally or, if `mayBlame`, deferred.
     mutating func recordDomainResults(
-        _ handed: LaneConnection.Handed, _ results: [SMTP.RecipientResult], isDirect: Bool, mayBlame: Bool,
+        _ assignment: LaneConnection.Assignment, _ results: [SMTP.RecipientResult], isDirect: Bool, mayBlame: Bool,
         _ queue: inout MessageQueue, _ router: inout Router, _ configuration: NodeConfiguration,
         _ random: inout SeededRandom, _ now: Now
     ) {
@@ -67,22 +67,23 @@ extension Waits {
         if destinations.isEmpty, results.allSatisfy({ if case .delivered = $0.outcome { true } else { false } }) {
             return
         }
-        let provider = queue.jobs[handed.job].provider
-        let message = queue.jobs[handed.job].message
-        let deferrals = zip(handed.recipients, results).map { recipient, result in
+        let provider = queue.jobs[assignment.job].provider
+        let message = queue.jobs[assignment.job].message
+        let deferrals = zip(assignment.recipients, results).map { recipient, result in
             DomainResults.deferral(in: result, provider, isDirect: isDirect) {
                 router.classify($0, at: result.stage, provider, message, recipient, queue, configuration)
             }
         }
         if destinations.isEmpty, deferrals.allSatisfy({ $0 == nil }) { return }
         var found = DomainResults()
-        for (recipient, (result, deferral)) in zip(handed.recipients, zip(results, deferrals)) {
+        for (recipient, (result, deferral)) in zip(assignment.recipients, zip(results, deferrals)) {
             let address = queue[message].recipients.read(Int(recipient)) { $0.address }
             found.add(result, for: address, deferral: mayBlame ? deferral : nil)
         }
         for (address, deferral) in found.domains {
             recordDomainResult(
-                address, deferral: deferral, isRelayed: !isDirect, handed.job, &queue, &router, configuration, &random,
+                address, deferral: deferral, isRelayed: !isDirect, assignment.job, &queue, &router, configuration,
+                &random,
                 now)
         }
     }

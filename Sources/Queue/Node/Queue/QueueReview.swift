@@ -88,7 +88,8 @@ extension Node {
         // Restart their tries, oldest message first. Running transactions continue.
         for (_, job) in outdated.sorted(by: { $0.id < $1.id }) where queue.jobs.contains(job) {
             let key = queue.jobs[job].message
-            guard queue[key].pendingCommand == nil, outbound.withdrawWhole(job, of: key, &queue, &router, &waits, now)
+            guard queue[key].pendingCommand == nil,
+                outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now)
             else { continue }
             beginTry(key)
         }

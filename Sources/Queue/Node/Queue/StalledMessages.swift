@@ -93,7 +93,7 @@ extension Node {
 
     /// Checks a batch of stalled messages. Those whose upstream has recovered are tried; those whose upstream failed
     /// again may expire or get a delay warning.
-    mutating func attendStalled() {
+    mutating func reviewStalledMessages() {
         guard state == .serving else { return }
         var turns = Node.stalledPerTurn
         while turns > 0, let key = waits.stalled.next() {
@@ -117,7 +117,7 @@ extension Node {
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)
         for job in waits.createJobs(of: waiting, key, begun: now.wall, &queue, &router, rules, now) {
-            waits.uncount(job, &queue, now)
+            waits.leaveDestinationWindow(job, &queue, now)
             let recipients = queue.jobs[job].recipients
             let lifetime = router.lifetime(route: queue.jobs[job].route)
             if waits.lifetimes.isOver(queue[key], route: lifetime, begun: now.wall, clock, now) {

@@ -22,7 +22,7 @@ struct UpstreamWaits: Sendable {
     /// Retries the waiting mail after the upstream has granted access again. This happens at most once a minute, since some of the
     /// mail may be refused again. Returns false if it is too soon.
     @discardableResult
-    mutating func tryRefused(by lane: Int, _ now: Now) -> Bool {
+    mutating func retryRefusedMail(by lane: Int, _ now: Now) -> Bool {
         if let last = lastRetried[lane], now.instant - last < UpstreamWaits.probeInterval { return false }
         lastRetried[lane] = now.instant
         endWaits(for: lane, now)
@@ -63,7 +63,7 @@ struct UpstreamWaits: Sendable {
 
     /// Retries the mail that could not fail over to this upstream. Returns false if there is none, or it is too soon.
     mutating func retryMissed(at lane: Int, _ now: Now) -> Bool {
-        guard missed.has(upstream: lane), tryRefused(by: lane, now) else { return false }
+        guard missed.has(upstream: lane), retryRefusedMail(by: lane, now) else { return false }
         missed &= ~Router.Mask.only(lane)
         return true
     }

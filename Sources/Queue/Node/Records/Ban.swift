@@ -46,7 +46,7 @@ extension Node {
     package func banCount(at now: Now) -> Int { records.count(ofKind: Ban.kind, at: now.wall) }
 
     /// The values that the other live nodes have published by gossip under this key.
-    package func said(_ key: String, at now: Now) -> [[UInt8]] {
+    package func gossipValues(_ key: String, at now: Now) -> [[UInt8]] {
         cluster.live(at: now.instant).filter { $0 != configuration.replica }
             .compactMap { cluster.gossip.value(key, of: $0) }
     }

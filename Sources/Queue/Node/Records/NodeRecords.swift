@@ -13,7 +13,7 @@ extension Node {
         do throws(RecordsError) {
             let version = try records.set(writes, at: now.wall)
             recordsExchange.awaitMajority(for: version, ticket, ignoringDeadNodes: ignoringDeadNodes)
-            if let note = Note(suppressionsIn: writes, by: by) { turn.log(note) }
+            if let logEvent = LogEvent(suppressionsIn: writes, by: by) { turn.log(logEvent) }
             recordsChanged()
         } catch {
             turn.emit(.recorded(ticket, refused: error.description))
@@ -30,7 +30,7 @@ extension Node {
 
     /// Once per heartbeat: expires and applies records, and sends each peer a digest of those on this disk.
     mutating func exchangeRecords() {
-        guard recordsExchange.beginRound(every: cluster.settings.pulseInterval, at: now.instant) else { return }
+        guard recordsExchange.beginRound(every: cluster.settings.heartbeatInterval, at: now.instant) else { return }
         if clock.isAgreed { records.expire(at: now.wall) }
         applyQuarantine()
         readRules()
@@ -88,7 +88,7 @@ extension Node {
 
     /// Writes records for which nobody waits. Returns false if there is no room; status then reports `records-full`.
     @discardableResult
-    mutating func writeOwn(_ writes: [RecordWrite], logging event: Note? = nil) -> Bool {
+    mutating func writeOwn(_ writes: [RecordWrite], logging event: LogEvent? = nil) -> Bool {
         guard !writes.isEmpty, (try? records.set(writes, at: now.wall)) != nil else { return false }
         if let event { turn.log(event) }
         recordsChanged()

@@ -23,7 +23,7 @@ extension Node {
         // A sender's hold can begin while a transaction's results are being processed, so leave its jobs to the next turn.
         guard !domains.isEmpty else { return }
         reviewJobs()
-        attendStalled()
+        reviewStalledMessages()
     }
 
     package func rulesInForce(at now: Now) -> [MailRule] {

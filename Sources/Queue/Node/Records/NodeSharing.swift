@@ -3,7 +3,7 @@ internal import Primitives
 internal import Routing
 
 /// Shares routing state in the cluster. Each node publishes its observations by gossip, and routes by the sum of all.
-/// Counts that must survive restarts are in cluster records. Client usage is shared in the same way (`ClientBook`).
+/// Counts that must survive restarts are in cluster records. Client usage is shared in the same way (`ClientUsage`).
 extension Node {
     private static let limitsPrefix = "limits/"
 
@@ -22,38 +22,38 @@ extension Node {
         divideLimits(among: names)
         let isIdle =
             sharing.isAlone(router, cluster) && outbound.lanes.indices.allSatisfy { !outbound.lanes[$0].isPaced }
-        let interval = isIdle ? Node.longestInterval : min(cluster.settings.pulseInterval, Node.longestInterval)
+        let interval = isIdle ? Node.longestInterval : min(cluster.settings.heartbeatInterval, Node.longestInterval)
         sharing.schedule(at: now.instant + interval)
         router.monitor.nodes(alive: names)
         clients.nodes(alive: names)
         // Read only live peers, because a dead one's last report would be taken as current.
-        for peer in peers { hear(peer) }
+        for peer in peers { absorb(peer) }
         router.planBudgets(at: now)
         outbound.publishDemand(&router)
         sharing.publish(&router, &cluster, &clients, now)
         // This node's share of a limit may have grown since waiting jobs were given their retry time, so ask again.
         if !sharing.isAlone(router, cluster) {
-            for lane in outbound.lanes.indices { outbound.lanes[lane].askLimits(at: now.instant) }
+            for lane in outbound.lanes.indices { outbound.lanes[lane].recheckLimits(at: now.instant) }
         }
         writeRoutingRecords()
-        noteReputation()
+        applyBlockChanges()
         if watchesSenders { reviewSenders() }
     }
 
     /// Tells the limits which nodes share them.
     mutating func divideLimits(among alive: [String]) {
         let listed = now.instant - began < Node.discoveryTime ? configuration.listedNodes : 1
-        router.limits.configure(heartbeat: cluster.settings.pulseInterval, quorum: configuration.replicas / 2 + 1)
+        router.limits.configure(heartbeat: cluster.settings.heartbeatInterval, quorum: configuration.replicas / 2 + 1)
         router.limits.nodes(alive: alive, known: max(cluster.otherNodes.count + 1, listed), at: now.instant)
     }
 
-    private mutating func hear(_ peer: ReplicaID) {
+    private mutating func absorb(_ peer: ReplicaID) {
         let news = sharing.takeNews(of: peer, cluster.gossip)
         let name = peer.node
         for record in news {
             if record.key.hasPrefix(Node.limitsPrefix) {
                 router.limits.absorb(from: name, key: record.key, value: record.value, at: now)
-            } else if record.key == ClientBook.record {
+            } else if record.key == ClientUsage.record {
                 clients.absorb(from: name, record.value)
             } else if record.key == SenderGossip.record, watchesSenders {
                 senders.absorb(record.value, from: name, at: now)
@@ -66,7 +66,7 @@ extension Node {
         }
     }
 
-    private mutating func noteReputation() {
+    private mutating func applyBlockChanges() {
         for event in router.monitor.takeBlockChanges() {
             let upstream = outbound.lanes[event.upstream].upstream.name
             let provider = router.providers.name(event.provider)

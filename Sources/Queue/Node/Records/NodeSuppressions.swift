@@ -14,7 +14,7 @@ extension Node {
     /// Suppresses an address after a permanent rejection of the class `bad-recipient`.
     ///
     /// - Parameter isConfirmed: The upstream has reported a hard bounce, so a single one suffices.
-    mutating func hardBounced(
+    mutating func recordHardBounce(
         _ address: Address, _ reply: Reply, upstream: String, user: String = "", isConfirmed: Bool = false,
         expiry: Duration? = nil
     ) {

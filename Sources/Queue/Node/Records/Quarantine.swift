@@ -87,7 +87,7 @@ extension Quarantine {
             Problem(
                 .quarantined, severity: .degraded, subject: "more",
                 summary: "\(open.count - problems.count) more crashes are recorded", effect: "depends on the item",
-                baton: "keeps their items in quarantine", you: "list them all: baton quarantine list")
+                automaticAction: "keeps their items in quarantine", remedy: "list them all: baton quarantine list")
         ]
     }
 }
@@ -101,8 +101,8 @@ extension Quarantine.Entry {
             return Problem(
                 .nodeCrashed, severity: .warning, subject: id.description, summary: crashed,
                 effect: "no item was identified as the cause, so it may crash again",
-                baton: "reports the crash for a day",
-                you: "report the bug: baton quarantine show \(id) · dismiss it: baton quarantine release \(id)")
+                automaticAction: "reports the crash for a day",
+                remedy: "report the bug: baton quarantine show \(id) · dismiss it: baton quarantine release \(id)")
         }
         let effect =
             switch item.kind {
@@ -113,7 +113,7 @@ extension Quarantine.Entry {
         return Problem(
             .quarantined, severity: .degraded, subject: id.description,
             summary: "\(crashed) on the \(item.kind.rawValue) \(id)\(item.client.map { " from \($0)" } ?? "")",
-            effect: effect, baton: "keeps it in quarantine on all nodes, and continues with other mail",
-            you: "inspect it: baton quarantine show \(id) · then release or cancel it")
+            effect: effect, automaticAction: "keeps it in quarantine on all nodes, and continues with other mail",
+            remedy: "inspect it: baton quarantine show \(id) · then release or cancel it")
     }
 }

@@ -22,8 +22,8 @@ extension ClusterRecords {
                 summary: "the cluster's \(budget.name) are \(Int(fullness * 100)) % full (the limit is "
                     + "\(ClusterRecords.maximumRecords) records or \(ClusterRecords.maximumBytes >> 20) MiB)",
                 effect: fullness >= 1 ? effect : "once they are full, \(effect)",
-                baton: "deletes expired bans, counters and suppressions after 7 days",
-                you: budget == .control
+                automaticAction: "deletes expired bans, counters and suppressions after 7 days",
+                remedy: budget == .control
                     ? "find what creates so many, and reuse the names of removed rules and credentials: baton audit"
                     : "once all nodes are upgraded, lift the limit: \(VersionGate.finalizeCommand)")
         }

@@ -6,7 +6,7 @@ package import SMTP
 package struct Suppression: Hashable, Sendable {
     package enum Cause: String, Hashable, Sendable, CaseIterable {
         /// Added through the API, by an operator or a program.
-        case hand
+        case manual = "hand"
         /// An upstream reported that the mailbox does not exist.
         case bounce
         /// The recipient complained about a message.
@@ -56,7 +56,7 @@ package struct Suppression: Hashable, Sendable {
         }
         let spelled = texts[.address]
         address = spelled.isEmpty ? key : spelled
-        cause = Cause(rawValue: texts[.cause]) ?? .hand
+        cause = Cause(rawValue: texts[.cause]) ?? .manual
         reason = texts[.reason]
         by = texts[.by]
         upstream = texts[.upstream]
@@ -78,7 +78,7 @@ package struct Suppression: Hashable, Sendable {
     }
 
     /// Whether Baton added the entry. It checks several fields, as imports have causes too and an operator may be named "baton".
-    package var isAutomatic: Bool { by == Node.ownName && cause != .hand && !upstream.isEmpty && until != nil }
+    package var isAutomatic: Bool { by == Node.ownName && cause != .manual && !upstream.isEmpty && until != nil }
 
     /// Whether this user's mail caused the entry. An API key can see, delete and bypass only such entries.
     package func isCaused(by user: String) -> Bool { isAutomatic && !user.isEmpty && self.user == user }
@@ -101,7 +101,7 @@ package struct Suppression: Hashable, Sendable {
 extension Suppression.Cause {
     package var words: String {
         switch self {
-        case .hand: "added manually"
+        case .manual: "added manually"
         case .bounce: "after a bounce"
         case .complaint: "after a complaint"
         }

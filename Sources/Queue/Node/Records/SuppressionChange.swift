@@ -17,7 +17,7 @@ package enum SuppressionChange: Sendable {
     }
 
     /// What to write and to log, given the entries in force by key; nil if nothing changes.
-    package func effect(on existing: (String) -> Suppression?) -> (writes: [RecordWrite], note: Note)? {
+    package func effect(on existing: (String) -> Suppression?) -> (writes: [RecordWrite], logEvent: LogEvent)? {
         switch self {
         case .add(var entry):
             if let old = keys.compactMap(existing).first {
@@ -33,12 +33,12 @@ package enum SuppressionChange: Sendable {
         case .withdraw(let keys):
             let writes = keys.filter { existing($0).map { $0.isAutomatic && $0.cause == .bounce } ?? false }
                 .map { RecordWrite(key: $0, value: nil) }
-            return Note(suppressionsIn: writes, by: Node.ownName).map { (writes, $0) }
+            return LogEvent(suppressionsIn: writes, by: Node.ownName).map { (writes, $0) }
         }
     }
 }
 
-extension Note {
+extension LogEvent {
     /// One log entry for all suppressions among these writes; nil if there are none.
     package init?(suppressionsIn writes: [RecordWrite], by: String) {
         let mine = writes.filter { $0.key.hasPrefix(bytes: Suppression.prefix) }

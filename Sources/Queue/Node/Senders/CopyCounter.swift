@@ -25,7 +25,7 @@ struct CopyCounter: Sendable {
     private var buckets: [Bucket] = []
 
     /// Records the hash, and returns whether it was seen recently. This cheap filter lets most messages skip the counting.
-    mutating func recurs(_ key: UInt64) -> Bool {
+    mutating func recordSighting(_ key: UInt64) -> Bool {
         if seen.isEmpty { seen = Array(repeating: 0, count: 1 << 17) }
         let (slot, tag) = (Int(key >> 47), UInt32(truncatingIfNeeded: key))
         defer { seen[slot] = tag }

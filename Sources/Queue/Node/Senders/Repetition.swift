@@ -37,17 +37,17 @@ struct Repetition {
         for address in submission.envelope.recipients.prefix(Self.maximumSample) {
             let recipient = nameKey(address.bytes)
             others += 1
-            guard seen.recurs(recipient) else { continue }
+            guard seen.recordSighting(recipient) else { continue }
             if isExempt(address) {
                 others -= 1
                 continue
             }
             guard var known = sketch ?? inline.map(ContentSketch.init(header:)) else { continue }
             defer { sketch = known }
-            guard seen.recurs(known.headerKey ^ recipient) else { continue }
+            guard seen.recordSighting(known.headerKey ^ recipient) else { continue }
             if !hasBody, let inline { known.add(inline) }
             hasBody = true
-            guard seen.recurs(known.key ^ recipient) else { continue }
+            guard seen.recordSighting(known.key ^ recipient) else { continue }
             others -= 1
             copies.append((address, known.key ^ recipient))
         }
@@ -55,7 +55,7 @@ struct Repetition {
         guard let sketch, copies.count > others else { return nil }
         content = UInt32(sketch.key >> 32) | 1
         isForAll = others == 0 && copies.count > 1 || part?.isSplit == true
-        if let part { copies.removeAll { seen.recurs($0.key ^ part.request) } }
+        if let part { copies.removeAll { seen.recordSighting($0.key ^ part.request) } }
         self.copies = copies
         switch submission.envelope.options.hold {
         case .until(let time): date = Int32(time.unixSeconds % (1 << 30))

@@ -36,17 +36,18 @@ extension SenderWatch {
     /// Counts a transaction's recipients as tried, whatever their replies. Otherwise an outage that defers the valid recipients
     /// would raise the bounce rate.
     mutating func countTried(
-        _ handed: LaneConnection.Handed, of key: MessageKey, _ queue: borrowing MessageQueue, _ journals: JournalTable,
+        _ assignment: LaneConnection.Assignment, of key: MessageKey, _ queue: borrowing MessageQueue,
+        _ journals: JournalTable,
         _ configuration: NodeConfiguration, _ now: Now
     ) {
-        var tried = handed.recipients.count
+        var tried = assignment.recipients.count
         if !configuration.recipients.archive.isEmpty {
-            tried -= handed.recipients.count {
+            tried -= assignment.recipients.count {
                 configuration.recipients.isArchive(queue[key].recipients[Int($0)].address)
             }
         }
         // Retries and mail over an hour old do not count towards the sender's hourly volume.
-        let isNew = !handed.isRetry && now.wall.milliseconds - queue[key].start.milliseconds < 3_600_000
+        let isNew = !assignment.isRetry && now.wall.milliseconds - queue[key].start.milliseconds < 3_600_000
         let (first, time) = (isNew ? tried : 0, now.wall.unixSeconds)
         let hash = (queue[key].originKey ^ queue[key].journal.ulid.low) &* 0x1_0000_0001 &+ UInt64(clamping: time)
         if count(tried: tried, first: first, key: hash) { return }
@@ -116,8 +117,8 @@ extension SenderWatch {
                 .senderReputation, severity: .warning, subject: scope.key,
                 summary: "mail \(scope.words): \(finding.reason)",
                 effect: "providers may suspend the accounts through which all senders' mail goes",
-                baton: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
-                you:
+                automaticAction: "keeps delivering" + (isTooOld ? "; holds need: \(VersionGate.finalizeCommand)" : ""),
+                remedy:
                     "stop it: baton reputation hold \(scope.options)  ·  if it is expected, exempt it in senderReputation"
             )
         }

@@ -63,7 +63,7 @@ struct SenderWatch: Sendable {
     /// Begins the sketch of a streamed message, unless its header shows that it is not repeated.
     mutating func beginSketch(_ piece: [UInt8]) -> ContentSketch? {
         let sketch = ContentSketch(header: piece)
-        return copies.recurs(sketch.headerKey) ? sketch : nil
+        return copies.recordSighting(sketch.headerKey) ? sketch : nil
     }
 
     mutating func findRepetition(in submission: Submission, streamed: ContentSketch?, isExempt: (Address) -> Bool)
@@ -114,13 +114,13 @@ struct SenderWatch: Sendable {
                 != true
         else { return }
         flush(at: now)
-        guard !wasCounted(entry) else { return }
+        guard !markDeadDomain(entry) else { return }
         add(entry, at: now)
         gossip.add(entry)
     }
 
     /// Records a bounce for a domain that does not exist, and returns whether one has been counted already.
-    private mutating func wasCounted(_ entry: Entry) -> Bool {
+    private mutating func markDeadDomain(_ entry: Entry) -> Bool {
         guard let domain = entry.deadDomain, let scope = entry.scope else { return false }
         if deadDomains.count >= SenderWatch.maximumDeadDomains { deadDomains = [] }
         return !deadDomains.insert(domain ^ nameKey("\(entry.time / 86400) \(scope.key)".utf8)).inserted
@@ -154,7 +154,7 @@ struct SenderWatch: Sendable {
         if news.hasGap { (completeSince, cohorts) = (now.instant, [:]) }
         flush(at: now)
         learn(news.names)
-        for entry in news.entries where !wasCounted(entry) { add(entry, at: now) }
+        for entry in news.entries where !markDeadDomain(entry) { add(entry, at: now) }
         for (key, count) in news.copies { copies.addFromPeer(count, of: key, at: now.seconds) }
     }
 

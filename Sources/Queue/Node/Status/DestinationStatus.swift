@@ -45,13 +45,14 @@ extension Destinations {
         guard parkedCount >= Destinations.problematic, let worst = worst(1, at: now).first else { return nil }
         let others = limitedCount - 1
         let duration = (now.wall - worst.since).short
-        let baton: String
+        let automaticAction: String
         switch worst.state {
         case .closed:
             let next = (worst.nextProbe ?? .zero).short
-            baton = "probes it with one message at a time, next in \(next); sends the rest as soon as it accepts mail"
-        case .probing: baton = "is probing it with one message; sends the rest as soon as it accepts mail"
-        case .opening: baton = "increases the sending rate with each message that it accepts"
+            automaticAction =
+                "probes it with one message at a time, next in \(next); sends the rest as soon as it accepts mail"
+        case .probing: automaticAction = "is probing it with one message; sends the rest as soon as it accepts mail"
+        case .opening: automaticAction = "increases the sending rate with each message that it accepts"
         }
         return Problem(
             .destinationDeferred, severity: .warning, subject: "queue",
@@ -59,6 +60,6 @@ extension Destinations {
                 + (others > 0 ? " · \(others) other domain\(others == 1 ? "" : "s") too" : ""),
             messages: parkedCount,
             effect: "messages wait without delaying other mail; none bounces before its lifetime ends",
-            baton: baton, you: "list all destinations: baton queue summary --by destination")
+            automaticAction: automaticAction, remedy: "list all destinations: baton queue summary --by destination")
     }
 }

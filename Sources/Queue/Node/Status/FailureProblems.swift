@@ -24,18 +24,19 @@ extension UpstreamReport {
             }
             symptoms.append("takes \(Duration.seconds(delay).short) or more to reply\(usual ?? "")")
         }
-        var baton = "tries other upstreams at once, and ejects this one if they do better"
+        var automaticAction = "tries other upstreams at once, and ejects this one if they do better"
         var effect = effect(of: trouble)
         if isLate { effect = "bounced mail is resent by another upstream if it was kept" }
         if router.monitor.authoritative.has(upstream: lane) {
-            baton = "keeps using it, because it is authoritative; only the mail that it defers tries other upstreams"
+            automaticAction =
+                "keeps using it, because it is authoritative; only the mail that it defers tries other upstreams"
             if isLate { effect = "that mail bounces, unless the account is at fault" }
             if trouble.reply == nil { effect = "its mail is delayed" }
         }
-        if isOnlyUpstream { baton = "has no other upstream, and retries deferred mail" }
+        if isOnlyUpstream { automaticAction = "has no other upstream, and retries deferred mail" }
         if let left = trouble.ejectedSeconds {
             let more = trouble.ejectedFor.count > 3 ? " and more" : ""
-            baton =
+            automaticAction =
                 "has ejected it for \(trouble.ejectedFor.prefix(3).joined(separator: ", "))\(more); "
                 + (left > 0 ? "tries it again in \(Duration.seconds(left).short)" : "is restoring its share")
         }
@@ -47,8 +48,8 @@ extension UpstreamReport {
             .upstreamFailing, severity: trouble.movedTo.isEmpty && isStuck ? .degraded : .warning, subject: name,
             summary: "\(name) "
                 + (symptoms.isEmpty ? "accepts less mail than is waiting" : symptoms.joined(separator: " and ")),
-            says: trouble.reply, effect: effect, baton: baton,
-            you: (mistake.map { "\($0) · " } ?? "")
+            says: trouble.reply, effect: effect, automaticAction: automaticAction,
+            remedy: (mistake.map { "\($0) · " } ?? "")
                 + "check the provider's status page and your account: baton upstreams show \(name) · once it is fixed: "
                 + "baton upstreams reset \(name)")
     }
@@ -73,9 +74,10 @@ extension UpstreamReport {
             subject: name,
             summary: "\(name) rejected the last \(run.failures) transactions", says: run.lastReply?.description,
             effect: effect(of: trouble),
-            baton: (prefersOthers ? "prefers the route's other upstreams, and " : "")
+            automaticAction: (prefersOthers ? "prefers the route's other upstreams, and " : "")
                 + "uses one connection to \(name) until it accepts a message",
-            you: "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
+            remedy:
+                "check the account, its relay permission and its allowed senders; then: baton upstreams reset \(name)")
     }
 
     /// One problem for each of the few senders that the upstream rejects most.
@@ -91,7 +93,7 @@ extension UpstreamReport {
                 case .policy: "by its policy"
                 case .sender: "because of that address"
                 }
-            let baton =
+            let automaticAction =
                 switch sender.objection {
                 case .sender: "tries the route's other upstreams, if any"
                 case .spam where !isAuthoritative:
@@ -101,8 +103,8 @@ extension UpstreamReport {
             return Problem(
                 .senderRejected, severity: .warning, subject: "\(sender.name) at \(name) \(reason)",
                 summary: "\(name) keeps rejecting mail from \(sender.name) \(reason)", says: sender.reply,
-                messages: sender.count, effect: "attempts were rejected", baton: baton,
-                you: (sender.objection == .sender
+                messages: sender.count, effect: "attempts were rejected", automaticAction: automaticAction,
+                remedy: (sender.objection == .sender
                     ? "verify the address at the provider, and check its SPF and DKIM records"
                     : "check what this sender sends") + ": baton explain sender-rejected")
         }
@@ -120,8 +122,8 @@ extension UpstreamReport {
                 : "\(name) rejected nearly all mail for a while, and that mail is still held",
             says: isStorm ? results.run.lastReply?.description : nil,
             effect: "mail rejected this way is held, not bounced",
-            baton: "keeps sending, and stops holding mail once deliveries succeed again",
-            you: "find the cause: baton upstreams show \(name) · once it is fixed: "
+            automaticAction: "keeps sending, and stops holding mail once deliveries succeed again",
+            remedy: "find the cause: baton upstreams show \(name) · once it is fixed: "
                 + "baton upstreams reset \(name), baton queue release --upstream \(name) · if the rejections are "
                 + "correct: baton queue bounce --upstream \(name)")
     }
@@ -150,8 +152,8 @@ extension UpstreamReport {
                     + (silence.isOfDomain
                         ? "to one domain, which may be deferring it" : "from one sender or to one domain"),
                 messages: overdue, effect: "kept messages are unconfirmed; other mail is not affected",
-                baton: "\(routing), until a report on it arrives",
-                you: "see the mail: baton queue list --state unconfirmed --upstream \(name)")
+                automaticAction: "\(routing), until a report on it arrives",
+                remedy: "see the mail: baton queue list --state unconfirmed --upstream \(name)")
         }
         let age = silence.end.map { " --older-than \(max(1, Int((now.wall - $0).inSeconds)))s" } ?? ""
         return Problem(
@@ -160,8 +162,8 @@ extension UpstreamReport {
                 ?? "\(name) accepts mail, but has reported on none for up to \((now.wall - silence.start).short); "
                 + "it usually takes \((state.usual ?? .zero).short)",
             messages: overdue, effect: "kept messages are unconfirmed, and may not have arrived",
-            baton: "\(routing); never resends this mail by itself",
-            you: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "
+            automaticAction: "\(routing); never resends this mail by itself",
+            remedy: "check the account and its webhook at the provider · if the mail was lost: baton queue resend "
                 + "--unconfirmed --upstream \(name)\(age) · if it arrived: baton upstreams reset \(name)")
     }
 }

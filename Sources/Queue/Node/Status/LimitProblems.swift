@@ -19,7 +19,7 @@ extension UpstreamReport {
             .upstreamSaturated, severity: cause.severity, subject: name,
             summary: "the queue for \(name) grows, because \(cause.limit) only \(Int(100 / utilization))% of its mail",
             messages: load.waiting, effect: "messages are delayed",
-            baton: "keeps to the limit, and sends mail of a higher priority first", you: cause.remedy)
+            automaticAction: "keeps to the limit, and sends mail of a higher priority first", remedy: cause.remedy)
     }
 
     private func cause(of utilization: Double) -> (severity: Problem.Severity, limit: String, remedy: String)? {
@@ -59,8 +59,8 @@ extension UpstreamReport {
         return Problem(
             .upstreamQuotaSpent, severity: .degraded, subject: name, summary: "\(name) has reached a daily limit",
             effect: "mail that has no other upstream waits until \(end)",
-            baton: "uses the other upstreams of its routes",
-            you: "see which limit: baton upstreams show \(name)  ·  to send more, raise it, then: baton reload")
+            automaticAction: "uses the other upstreams of its routes",
+            remedy: "see which limit: baton upstreams show \(name)  ·  to send more, raise it, then: baton reload")
     }
 
     func budgetProblem() -> Problem? {
@@ -71,8 +71,8 @@ extension UpstreamReport {
             .upstreamBudgetSpent, severity: .warning, subject: name,
             summary: "\(name) has used up its budget for the \(budget.rawValue): \(amount.money) \(period)",
             effect: "it gets no mail until the next \(budget.rawValue) (UTC) begins",
-            baton: "uses the other upstreams of its routes",
-            you: "to spend more, raise upstreams[].budget, then: baton reload")
+            automaticAction: "uses the other upstreams of its routes",
+            remedy: "to spend more, raise upstreams[].budget, then: baton reload")
     }
 }
 

@@ -19,8 +19,8 @@ extension Node {
             problems.append(
                 Problem(
                     .noUpstream, severity: .degraded, summary: "no upstream is configured",
-                    effect: "the node accepts no mail", baton: "does not fall back to direct delivery",
-                    you:
+                    effect: "the node accepts no mail", automaticAction: "does not fall back to direct delivery",
+                    remedy:
                         "add one: baton setup --upstream HOST:PORT --start · for providers and logins: baton help setup"
                 ))
         }
@@ -35,8 +35,9 @@ extension Node {
                 Problem(
                     .queueFull, severity: .degraded,
                     summary: "the queue is full with \(queuedCount) messages",
-                    effect: "no mail is accepted (452)", baton: "accepts mail again as messages leave the queue",
-                    you: "find out why they are queued: baton queue summary --by upstream"))
+                    effect: "no mail is accepted (452)",
+                    automaticAction: "accepts mail again as messages leave the queue",
+                    remedy: "find out why they are queued: baton queue summary --by upstream"))
         }
         problems += damage.problems(at: now.instant)
         problems += quarantine.problems + records.problems
@@ -45,8 +46,8 @@ extension Node {
                 Problem(
                     .journalNewer, severity: .degraded,
                     summary: "journal \(id) was written by a newer version",
-                    effect: "its messages are not delivered", baton: "leaves the journal unchanged",
-                    you: "reinstall the newer version"))
+                    effect: "its messages are not delivered", automaticAction: "leaves the journal unchanged",
+                    remedy: "reinstall the newer version"))
         }
         return problems
     }

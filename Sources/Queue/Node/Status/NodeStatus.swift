@@ -199,7 +199,7 @@ extension Node {
             disabledUpstreams: records.names(prefix: RecordKey.upstream, suffix: "/off", at: now),
             rules: rulesInForce(at: now), suppressions: suppressions.count, versions: versions.gate,
             bans: banCount(at: now),
-            replicas: replicasOfNext(now)?.count ?? 0,
+            replicas: replicasForNewJournal(now)?.count ?? 0,
             diskFree: diskSpace.free, diskTotal: diskSpace.total,
             problems: problems(queue, at: now),
             counters: statistics.allCounters(namedBy: router),

@@ -102,12 +102,12 @@ package struct Problem: Hashable, Sendable {
     /// The number of affected messages. If it is set, the text of `effect` begins with this number.
     package var messages: Int?
     package var effect: String
-    package var baton: String
-    package var you: String
+    package var automaticAction: String
+    package var remedy: String
 
     package init(
         _ kind: Kind, severity: Severity, subject: String? = nil, summary: String, says: String? = nil,
-        messages: Int? = nil, effect: String, baton: String, you: String
+        messages: Int? = nil, effect: String, automaticAction: String, remedy: String
     ) {
         self.kind = kind
         self.severity = severity
@@ -116,8 +116,8 @@ package struct Problem: Hashable, Sendable {
         self.says = says
         self.messages = messages
         self.effect = messages.map { "\($0) \(effect)" } ?? effect
-        self.baton = baton
-        self.you = you
+        self.automaticAction = automaticAction
+        self.remedy = remedy
     }
 }
 

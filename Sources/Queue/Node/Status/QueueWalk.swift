@@ -169,13 +169,13 @@ extension Node {
     /// The matching messages, oldest first, at most `limit` of them, and how many match in all.
     package func list(_ filter: QueueFilter, limit: Int, at now: Now) -> (messages: [MessageStatus], matched: Int) {
         var walk = QueueWalk(filter, limit: limit)
-        while !look(&walk, most: .max, at: now) {}
+        while !advance(&walk, most: .max, at: now) {}
         return found(walk)
     }
 
     /// Does one turn's part of a search: scans `most` slots of the queue, and after the last slot builds the status of about
     /// `most` recipients. Returns true when the search is complete; do not call it again then.
-    package func look(_ walk: inout QueueWalk, most: Int, at now: Now) -> Bool {
+    package func advance(_ walk: inout QueueWalk, most: Int, at now: Now) -> Bool {
         if walk.isScanning {
             walk.scan(queue, listed: journals.listed(at: now, cluster), router.providers, most: most, at: now)
         }

@@ -77,7 +77,7 @@ struct ResultKind: Hashable, Sendable {
     /// The upstream's index; -1 for results without an upstream.
     var lane: Int
     var provider: ProviderID
-    var status: Note.Result.Status
+    var status: LogEvent.Result.Status
     /// Nil unless the result is a rejection.
     var replyClass: ReplyClass?
 
@@ -94,7 +94,7 @@ struct ResultTotals: Sendable {
     private(set) var uncertain: UInt64 = 0
     private(set) var suppressed: UInt64 = 0
 
-    mutating func add(_ status: Note.Result.Status) {
+    mutating func add(_ status: LogEvent.Result.Status) {
         switch status {
         case .sent: sent += 1
         case .deferred: deferred += 1

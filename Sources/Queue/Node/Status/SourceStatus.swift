@@ -49,8 +49,8 @@ extension SourceWatch {
                 says: worst.reply,
                 effect: "that mail takes another address or upstream; without one, it waits"
                     + (isNotable ? " or bounces" : ""),
-                baton: "tries the address again with later mail",
-                you:
+                automaticAction: "tries the address again with later mail",
+                remedy:
                     "check its DNS and blocklists: baton doctor · once it is fixed: baton upstreams reset \(upstream.name)"
             )
         }

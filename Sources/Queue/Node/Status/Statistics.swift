@@ -57,7 +57,7 @@ struct Statistics: Sendable {
         _ journals: JournalTable, _ outbound: inout Outbound, _ turn: inout Turn
     ) {
         let (lane, provider, replyClass) = labels
-        let status: Note.Result.Status
+        let status: LogEvent.Result.Status
         let kind: RecentCounts.Kind
         switch result.status {
         case .delivered: (status, kind) = (.sent, .sent)
@@ -83,7 +83,7 @@ struct Statistics: Sendable {
         add(ResultKind(lane: lane ?? -1, provider: provider, status: status, replyClass: replyClass))
         turn.log(
             .result(
-                Note.Result(
+                LogEvent.Result(
                     id: record.message, to: recipient.bytes,
                     upstream: record.upstream, remote: record.remote, status: status, code: result.code,
                     enhanced: result.enhanced, reply: result.reply, attempt: record.attempt, delay: delay,
@@ -123,7 +123,7 @@ struct Statistics: Sendable {
             recent.add(.uncertain, at: turn.now.instant)
             turn.log(
                 .result(
-                    Note.Result(
+                    LogEvent.Result(
                         id: queue[key].id, to: recipient.address.bytes, upstream: recipient.upstream, remote: "",
                         status: .uncertain, code: 0, enhanced: "",
                         reply: Array(reason.utf8),
@@ -135,8 +135,8 @@ struct Statistics: Sendable {
     func commandResult(
         _ key: MessageKey, _ recipient: Int, _ verb: Command.Verb, _ text: [UInt8], _ queue: borrowing MessageQueue,
         _ journals: JournalTable, _ now: Now
-    ) -> Note.Result {
-        Note.Result(
+    ) -> LogEvent.Result {
+        LogEvent.Result(
             id: queue[key].id, to: queue[key].recipients[recipient].address.bytes, upstream: "", remote: "",
             status: verb == .hold ? .held : .cancelled, code: 0, enhanced: "",
             reply: text, attempt: 0, delay: now.wall - queue[key].accepted,

@@ -31,8 +31,8 @@ extension UpstreamReport {
             effect: upstream.tls == .verify
                 ? "once it has expired, mail uses the other upstreams or waits"
                 : "none yet, because the certificate is not verified",
-            baton: "keeps using the upstream as long as TLS succeeds",
-            you: "ask its operator to renew the certificate: baton upstreams show \(upstream.name)")
+            automaticAction: "keeps using the upstream as long as TLS succeeds",
+            remedy: "ask its operator to renew the certificate: baton upstreams show \(upstream.name)")
     }
 
     private func circuitProblem() -> Problem? {
@@ -60,8 +60,8 @@ extension UpstreamReport {
                 summary: "\(name) has been unavailable\(since): \(health.lastFailure ?? "unreachable")",
                 messages: messages,
                 effect: effect,
-                baton: "retries \(next), with at most one connection per second from the whole cluster",
-                you: (mistake.map { "\($0) · " } ?? "") + "see its last replies: baton upstreams show \(name)")
+                automaticAction: "retries \(next), with at most one connection per second from the whole cluster",
+                remedy: (mistake.map { "\($0) · " } ?? "") + "see its last replies: baton upstreams show \(name)")
         case .unreachableHere(let working):
             return Problem(
                 .upstreamUnreachableHere, severity: .warning,
@@ -69,8 +69,8 @@ extension UpstreamReport {
                     + (health.lastFailure ?? "unreachable"),
                 effect: "this node's mail uses the other upstreams, or is delayed by a few seconds; it is still "
                     + "used by \(working.joined(separator: " and "))",
-                baton: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
-                you: load.isDownForConcurrency
+                automaticAction: "hands mail that has no other upstream to a node that reaches it, and retries \(next)",
+                remedy: load.isDownForConcurrency
                     ? "lower maximumConnections of \(name) to the provider's limit, so that the nodes share it"
                     : "check this node's network routes, firewall, CA file and address: baton doctor")
         case .loginFailed(let reply):
@@ -78,8 +78,8 @@ extension UpstreamReport {
                 .upstreamLoginFailed, severity: severity, subject: name,
                 summary: "\(name) has been denying Baton access\(since)", says: reply, messages: messages,
                 effect: effect,
-                baton: "does not bounce mail because of this; retries \(next), then once a minute",
-                you: "check the account, password and source address; then: baton upstreams reset \(name)")
+                automaticAction: "does not bounce mail because of this; retries \(next), then once a minute",
+                remedy: "check the account, password and source address; then: baton upstreams reset \(name)")
         }
     }
 
@@ -103,12 +103,12 @@ extension UpstreamReport {
         let fed = trust.refusedInBlockByFeedback
         let source = "\(trust.refusedInBlock - fed) in SMTP replies, \(fed) in \(name)'s event feed"
         var effect = "only probes are sent to \(provider) via \(name); other providers are not affected"
-        var baton = "probes \(name) with 1 message a minute"
-        if let probe = trust.nextProbe { baton += ", next in \(max(.zero, probe - now.instant).short)" }
-        baton += "; restores its share in steps of 10 %, each after 20 successful deliveries"
+        var automaticAction = "probes \(name) with 1 message a minute"
+        if let probe = trust.nextProbe { automaticAction += ", next in \(max(.zero, probe - now.instant).short)" }
+        automaticAction += "; restores its share in steps of 10 %, each after 20 successful deliveries"
         if case .returning(let percent) = trust.state {
             effect = "\(percent) % of its share at \(provider) is sent via \(name) again"
-            baton = "restores its share in steps of 10 %, each after 20 successful deliveries"
+            automaticAction = "restores its share in steps of 10 %, each after 20 successful deliveries"
         }
         if fed > 0 {
             effect += "; mail that it reports as failed is resent if it was kept (baton report --by upstream)"
@@ -118,8 +118,8 @@ extension UpstreamReport {
             summary: "\(finding): \(trust.refusedInBlock) of the last "
                 + "\(trust.resultsInBlock) results failed\(since)",
             says: trust.lastReply.isEmpty ? nil : "\(trust.lastReply) (\(source))",
-            effect: effect, baton: baton,
-            you:
+            effect: effect, automaticAction: automaticAction,
+            remedy:
                 "baton upstreams show \(name) --at \(provider.shellQuoted) · once it is fixed: "
                 + "baton upstreams reset \(name) --at \(provider.shellQuoted)"
         )
@@ -145,10 +145,10 @@ extension UpstreamReport {
                 + "\(finding.failure.stage): \(finding.failure.text)",
             says: finding.failure.reply?.shortened.description,
             effect: hasOthers ? "it cannot take mail when it is needed" : "new mail will wait for it",
-            baton: isLogin
+            automaticAction: isLogin
                 ? "tries the login rarely, so as not to lock the account, and when the password changes"
                 : "keeps checking it",
-            you: "\(mistake) · to check again: baton upstreams reset \(name)")
+            remedy: "\(mistake) · to check again: baton upstreams reset \(name)")
     }
 
     private func senderCheckProblems() -> [Problem] {
@@ -157,8 +157,8 @@ extension UpstreamReport {
             return Problem(
                 .senderRejected, severity: .warning, subject: "\(sender.address.domainKey) at \(name) in a check",
                 summary: "\(name) rejects the sender \(sender.address) in a check", says: reply,
-                effect: "it cannot take this sender's mail when it is needed", baton: "keeps checking it",
-                you: "verify the address at the provider, or take \(name) off this sender's route")
+                effect: "it cannot take this sender's mail when it is needed", automaticAction: "keeps checking it",
+                remedy: "verify the address at the provider, or take \(name) off this sender's route")
         }
     }
 }

@@ -15,7 +15,7 @@ extension Classification {
     ///
     /// - Parameter needsProof: Whether a vague "not allowed" for a recipient or a message counts as a verdict instead.
     func deniesAccess(_ reply: Reply, at stage: Stage, needsProof: Bool) -> Bool {
-        if against == .account || reply.speaksOfUpstream(at: stage) || reply.deniesClientHost { return true }
+        if against == .account || reply.concernsUpstream(at: stage) || reply.deniesClientHost { return true }
         guard needsProof, reply.isPermanent, stage != .mail else { return against == .access }
         return against == .access
             && reply.mentions(

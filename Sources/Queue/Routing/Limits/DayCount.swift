@@ -17,7 +17,7 @@ struct DayCount: Hashable, Sendable {
     private var pending: (value: Int, at: Instant)?
     private(set) var writtenAt: Instant?
     /// Whether this node wrote its reservation so recently that one written by a peer at the same time may not have arrived yet.
-    private(set) var isRacing = false
+    private(set) var mayConflictWithPeer = false
     /// The count that a previous process of this node recorded. It is included in `used`.
     private var inherited = 0
     /// For each hour of the day so far, the last value of `used` that `note(hour:)` saw in that hour.
@@ -60,7 +60,7 @@ struct DayCount: Hashable, Sendable {
     }
 
     /// Attributes the use since the last call to this hour of the day.
-    mutating func note(hour: Int) {
+    mutating func record(hour: Int) {
         while hours.count <= hour { hours.append(hours.last ?? 0) }
         hours[hours.count - 1] = used
     }
@@ -73,7 +73,7 @@ struct DayCount: Hashable, Sendable {
     ///   - need: The size of the largest transaction that had to wait for this limit since the last call.
     mutating func toWrite(ahead: Int, allotment: Int, need: Int, isIdle: Bool, at now: Instant) -> Int? {
         let age = writtenAt.map { now - $0 } ?? DayCount.writeInterval
-        isRacing = age < DayCount.durableAfter
+        mayConflictWithPeer = age < DayCount.durableAfter
         let reserved = reserved(at: now)
         let isWaiting = !isIdle && used + max(1, need) > reserved
         guard pending == nil, age >= DayCount.writeInterval || isWaiting else { return nil }
@@ -87,7 +87,7 @@ struct DayCount: Hashable, Sendable {
             pending = (next, now)
         }
         writtenAt = now
-        isRacing = true
+        mayConflictWithPeer = true
         return next
     }
 

@@ -220,7 +220,7 @@ struct LimitCoordinator: Sendable {
         var entry = Allocation(
             kind: whole.kind, total: whole.total, day: whole.day, wantedAt: now, changedAt: .init(nanoseconds: 0))
         for member in members {
-            var has = LimitCoordinator.claim(of: member, id, whole, known: known)
+            var has = LimitCoordinator.assumedShare(of: member, id, whole, known: known)
             // A node that was waiting for a coordinator may since have applied older grants, which give it an equal share.
             if version > 0, !member.usesEqualShare, whole.kind != .day { has = max(has, whole.total / max(1, known)) }
             entry.holdings[member.name] = Holding(granted: has, ceiling: has, heldAt: now, since: now)
@@ -229,7 +229,7 @@ struct LimitCoordinator: Sendable {
     }
 
     /// The share that a node may be using before this coordinator has granted it any.
-    private static func claim(
+    private static func assumedShare(
         of member: LimitsMember, _ id: UInt64, _ whole: LimitWant, known: Int
     ) -> Int {
         if let want = member.wants[id], want.day == whole.day {
@@ -247,7 +247,7 @@ struct LimitCoordinator: Sendable {
             entry.holdings[member.name]
                 ?? Holding(
                     granted: 0,
-                    ceiling: LimitCoordinator.claim(of: member, id, whole, known: known),
+                    ceiling: LimitCoordinator.assumedShare(of: member, id, whole, known: known),
                     heldAt: Instant(nanoseconds: 0), since: now)
         }
         let targets = self.targets(entry, wants, members, holdings, elsewhere: elsewhere, at: now)

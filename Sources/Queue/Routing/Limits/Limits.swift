@@ -11,7 +11,7 @@ package import Primitives
 /// The caller passes on cluster events through `nodes`, `absorb` and `recordChanged`. At every heartbeat it reports
 /// waiting mail through `demand`, and then calls `publish` and `recordsToWrite`.
 package struct Limits: Sendable {
-    package enum Taken: Hashable, Sendable {
+    package enum Reservation: Hashable, Sendable {
         case granted
         /// Nothing was reserved. Retry at the given time.
         case wait(until: Instant)
@@ -110,7 +110,7 @@ package struct Limits: Sendable {
         dueAt = openAt
         dueNext = openAt
         for (index, upstream) in upstreams.enumerated() { add(upstream, index) }
-        for index in upstreams.indices { noteLimited(index) }
+        for index in upstreams.indices { markLimited(index) }
         apply(at: Instant(nanoseconds: 0))
     }
 
@@ -189,7 +189,7 @@ package struct Limits: Sendable {
         upstream * maximumProviders + (Int(provider.number) < maximumProviders ? Int(provider.number) : 0)
     }
 
-    mutating func noteLimited(_ upstream: Int) {
+    mutating func markLimited(_ upstream: Int) {
         let scope = scopeOf[upstream]
         isLimited[upstream] =
             !scopes[scope].limiterIndices.isEmpty || !perProvider[upstream].isEmpty || budgets[upstream] != nil
@@ -236,7 +236,7 @@ package struct Limits: Sendable {
     /// - Parameter isPaced: Whether to honour throttling after rate-limit replies. Other senders' mail may have caused those.
     package mutating func reserve(
         upstream: Int, provider: ProviderID, recipients: Int, isPaced: Bool = true, at now: Instant
-    ) -> Taken {
+    ) -> Reservation {
         if now >= reviewAt { review(at: now) }
         let scope = scopeOf[upstream]
         let pair = pair(upstream, provider, at: now)

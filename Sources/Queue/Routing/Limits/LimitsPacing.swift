@@ -97,7 +97,7 @@ extension Limits {
         } else if !scope.limiterIndices.contains(limiter) {
             scopes[key.scope].limiterIndices.append(limiter)
         }
-        for member in scope.members { noteLimited(member) }
+        for member in scope.members { markLimited(member) }
         applyShare(limiter, at: now)
     }
 
@@ -105,7 +105,7 @@ extension Limits {
         guard let pace = paces.removeValue(forKey: key) else { return }
         scopes[key.scope].limiterIndices.removeAll { $0 == pace.limiter }
         for member in scopes[key.scope].members {
-            noteLimited(member)
+            markLimited(member)
             guard let provider = key.provider else { continue }
             let index = pair(member, provider, at: now)
             pairs[index].limiterIndices.removeAll { $0 == pace.limiter }

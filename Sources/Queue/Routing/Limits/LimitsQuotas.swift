@@ -38,8 +38,9 @@ extension Limits {
                 return limiters[index].count.day != nil && needed + limiters[index].elsewhere > total
                     && needed > limiters[index].share
             }
-            // `elsewhere` includes the other nodes' known reservations. Also allow for reservations still in transit (`isRacing`).
-            let unseen = limiters[index].count.isRacing ? (alive.count - 1) * limiters[index].largestReservation : 0
+            // `elsewhere` includes the other nodes' known reservations. Also allow for reservations still in transit (`mayConflictWithPeer`).
+            let unseen =
+                limiters[index].count.mayConflictWithPeer ? (alive.count - 1) * limiters[index].largestReservation : 0
             return needed + limiters[index].elsewhere + unseen > usable
         }
         return scopes[scopeOf[upstream]].limiterIndices.contains(where: isExhausted)

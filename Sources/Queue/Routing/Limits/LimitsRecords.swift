@@ -19,7 +19,7 @@ extension Limits {
         var records: [(key: String, value: [UInt8], expiry: WallTime)] = []
         for index in limiters.indices where limiters[index].kind == .day {
             guard let day = limiters[index].count.day, let clock else { continue }
-            limiters[index].count.note(hour: clock.hour)
+            limiters[index].count.record(hour: clock.hour)
             let limiter = limiters[index]
             func write(_ record: CountRecord, day: Int) {
                 records.append(("count/\(limiter.key)/\(day)/\(me)", record.encoded(), UTCDay.start(of: day + 2)))
@@ -122,7 +122,7 @@ extension Limits {
         }
     }
 
-    mutating func turnDay(at now: Instant) {
+    mutating func rollOverDay(at now: Instant) {
         guard let clock, let dayEnd, now >= dayEnd else { return }
         observe(
             Now(

@@ -95,7 +95,7 @@ extension Limits {
 
     /// Applies the changes that depend on time alone: a new day, expired grants, the end of the wait for a coordinator.
     mutating func review(at now: Instant) {
-        turnDay(at: now)
+        rollOverDay(at: now)
         let (shareMode, until) = shareMode(at: now)
         if self.shareMode == .following, shareMode == .equalShare || shareMode == .awaitingCoordinator {
             // The coordinator is lost, and its successor may have granted this node's shares to others.

@@ -37,7 +37,7 @@ extension UpstreamMonitor {
         at now: Instant
     ) -> Ejected? {
         // The complement keeps this apart from the same report's effect on the reputation.
-        guard noteReport(on: ~recipient, by: failure.upstream, at: now),
+        guard recordReport(on: ~recipient, by: failure.upstream, at: now),
             let ejected = countOutlier(failure, for: mail, names, alternatives: alternatives, at: now)
         else { return nil }
         // `status` needs the reason, also if that is a deferral, or if another node records the report.

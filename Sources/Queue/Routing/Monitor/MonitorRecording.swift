@@ -17,14 +17,14 @@ extension UpstreamMonitor {
         case .unreachable(let reason, let stage, let spread):
             _ = health[upstream].failed(reason, stage: stage, spread: spread, at: now)
         case .loginRefused(let reply, let stage): _ = health[upstream].loginRefused(reply, stage: stage, at: now)
-        case .connectionRefused(let working): health[upstream].refusedMore(than: working, at: now)
+        case .connectionRefused(let working): health[upstream].recordRefusalOfMore(than: working, at: now)
         case .concurrencyLimit(let others): health[upstream].reachedConcurrencyLimit(others: others, at: now)
         case .probeBegan: health[upstream].beganProbe(at: now)
         case .timing(let total, let response, let isUsable):
             congestion[upstream].finished(after: total, response: response, isConnectionUsable: isUsable, at: now)
         case .result(let isUnexplained): results[upstream].add(isUnexplained: isUnexplained, at: now)
-        case .uncheckedRejection(let domain): results[upstream].rejectedUnchecked(at: domain)
-        case .uncheckedUnknownUser(let address): results[upstream].calledUnknown(address)
+        case .uncheckedRejection(let domain): results[upstream].recordUncheckedRejection(at: domain)
+        case .uncheckedUnknownUser(let address): results[upstream].recordUnknownUser(address)
         case .delayed(let reply): results[upstream].failed(reply, at: now)
         case .objection(let objection, let reply, let sender, let name):
             rejectedSenders[upstream].add(objection, to: sender, named: name, reply, at: now)
@@ -42,7 +42,7 @@ extension UpstreamMonitor {
             reputation.record(
                 .good, upstream: upstream, provider: mail.provider, reply: "", fromFeedback: true, at: now)
         case .reportedBlock(let mail, let reply, let recipient):
-            if noteReport(on: recipient, by: upstream, at: now) {
+            if recordReport(on: recipient, by: upstream, at: now) {
                 lowerReputation(of: upstream, for: mail, reply, isReported: true, at: now)
             }
         }
@@ -120,7 +120,7 @@ extension UpstreamMonitor {
     ) {
         guard !authoritative.has(upstream: upstream) else { return }
         // The domains without a known provider share one reputation, which one of them must not decide for the others.
-        if mail.provider == .other, !results[upstream].noteBlock(at: mail.domain, now),
+        if mail.provider == .other, !results[upstream].recordBlock(at: mail.domain, now),
             reputation.trust(upstream: upstream, provider: .other, at: now).state != .blocked
         {
             return
@@ -131,7 +131,7 @@ extension UpstreamMonitor {
 
     /// Returns false for a recipient that has counted recently: one that forges reports or chooses its server's replies could
     /// otherwise move mail.
-    mutating func noteReport(on recipient: UInt64, by upstream: Int, at now: Instant) -> Bool {
+    mutating func recordReport(on recipient: UInt64, by upstream: Int, at now: Instant) -> Bool {
         guard !reportedRecipients.contains(recipient, at: .upstream(upstream), now) else { return false }
         reportedRecipients.add(recipient, at: .upstream(upstream), now)
         return true

@@ -3,22 +3,22 @@ internal import Primitives
 /// The median duration over the last few minutes, from the histograms of the current and the previous period.
 struct RecentDurations: Sendable {
     private static let turn = Duration.seconds(150)
-    private var present = Histogram()
+    private var current = Histogram()
     private var past = Histogram()
     private var since: Instant?
 
     mutating func record(_ duration: Duration, at now: Instant) {
         if let since, now - since > RecentDurations.turn {
-            past = present
-            present = Histogram()
+            past = current
+            current = Histogram()
             self.since = now
         }
         if since == nil { since = now }
-        present.record(duration)
+        current.record(duration)
     }
 
     var median: Duration? {
-        var both = present
+        var both = current
         both.merge(past)
         return both.count > 0 ? both.quantile(0.5) : nil
     }

@@ -15,7 +15,7 @@ package struct RecentRefusals: Sendable {
 
         package var number: UInt64 {
             switch self {
-            case .upstream(let lane): UInt64(lane) | 1 << 62
+            case .upstream(let upstream): UInt64(upstream) | 1 << 62
             case .provider(let provider): UInt64(provider.number) | 1 << 63
             case .domain(let key): key
             }

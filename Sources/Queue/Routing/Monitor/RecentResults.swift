@@ -59,13 +59,13 @@ package struct RecentResults: Sendable {
     }
 
     /// Records an unexplained rejection that no other upstream could check.
-    mutating func rejectedUnchecked(at domain: UInt64) {
+    mutating func recordUncheckedRejection(at domain: UInt64) {
         run.rejections += 1
         if run.domains.count < RecentResults.unrelatedDomains { run.domains.insert(domain) }
     }
 
     /// Remembers an address that was rejected as unknown, so that its suppression can be withdrawn if a bounce storm follows.
-    mutating func calledUnknown(_ address: Address) {
+    mutating func recordUnknownUser(_ address: Address) {
         if run.unknownUsers.count < RecentResults.window { run.unknownUsers.append(address) }
     }
 
@@ -102,7 +102,7 @@ package struct RecentResults: Sendable {
     package var defersEverything: Bool { run.deferredDomains.count >= RecentResults.unrelatedDomains }
 
     /// Returns true if unrelated domains have recently blocked the upstream.
-    mutating func noteBlock(at domain: UInt64, _ now: Instant) -> Bool {
+    mutating func recordBlock(at domain: UInt64, _ now: Instant) -> Bool {
         blockedAt.removeAll { $0.domain == domain || now - $0.at > RecentResults.reportedFor }
         blockedAt = blockedAt.suffix(RecentResults.unrelatedDomains - 1) + [(domain, now)]
         return blockedAt.count == RecentResults.unrelatedDomains

@@ -33,12 +33,12 @@ package struct UpstreamAverages: Hashable, Sendable {
     mutating func connected(connect: Duration?, greeting: Duration?, at now: Instant) {
         if let connect { self.connect = UpstreamAverages.average(self.connect, connect) }
         if let greeting { self.greeting = UpstreamAverages.average(self.greeting, greeting) }
-        noteConnection(failed: 0, at: now)
+        recordConnection(failed: 0, at: now)
     }
 
-    mutating func connectionFailed(at now: Instant) { noteConnection(failed: 1, at: now) }
+    mutating func connectionFailed(at now: Instant) { recordConnection(failed: 1, at: now) }
 
-    private mutating func noteConnection(failed: Double, at now: Instant) {
+    private mutating func recordConnection(failed: Double, at now: Instant) {
         let rate = failureRate(at: now)
         failures = rate + (failed - rate) * UpstreamAverages.sampleWeight
         failuresAt = now

@@ -183,7 +183,7 @@ package struct UpstreamHealth: Hashable, Sendable {
     }
 
     /// Handles a refused connection while `open` other connections work: lowers the limit to `open`, and opens no more for 5 s.
-    package mutating func refusedMore(than open: Int, at now: Instant) {
+    package mutating func recordRefusalOfMore(than open: Int, at now: Instant) {
         averages.connectionFailed(at: now)
         allowedConnections = max(1, open)
         holdOpeningUntil = now + .seconds(5)

@@ -36,7 +36,7 @@ package struct Providers: Sendable {
     private var learnt: [Learnt] = []
     private var places: [String: Int] = [:]
     /// The hand of the clock algorithm: the next entry that may be evicted.
-    private var hand = 0
+    private var evictionCursor = 0
 
     /// The providers and domains of providers.tsv.
     package static let builtIn = Providers()
@@ -83,14 +83,14 @@ package struct Providers: Sendable {
             return
         }
         // The search ends after at most one revolution, because the hand clears each bit that it passes.
-        while learnt[hand].isInUse {
-            learnt[hand].isInUse = false
-            hand = (hand + 1) % learnt.count
+        while learnt[evictionCursor].isInUse {
+            learnt[evictionCursor].isInUse = false
+            evictionCursor = (evictionCursor + 1) % learnt.count
         }
-        places[learnt[hand].domain] = nil
-        places[domain] = hand
-        learnt[hand] = Learnt(domain: domain, id: id, isInUse: false)
-        hand = (hand + 1) % learnt.count
+        places[learnt[evictionCursor].domain] = nil
+        places[domain] = evictionCursor
+        learnt[evictionCursor] = Learnt(domain: domain, id: id, isInUse: false)
+        evictionCursor = (evictionCursor + 1) % learnt.count
     }
 
     package var learntDomains: Int { learnt.count }

@@ -56,19 +56,19 @@ struct ReplyEvidence: Sendable {
         guard let best = Self.classes.indices.max(by: { likely[$0] < likely[$1] }),
             likely[best] > likely[ruled] + Self.margin
         else { return nil }
-        let said = Self.classes[best]
+        let found = Self.classes[best]
         return Classification(
-            replyClass: said, against: said.defaultAgainst,
+            replyClass: found, against: found.defaultAgainst,
             rule: "reply-words.tsv: " + words(in: text, for: best, ratherThan: ruled))
     }
 
     /// The three words that most favour class `one` over class `other`.
     private func words(in text: ReplyText, for one: Int, ratherThan other: Int) -> String {
-        var said: [(weight: Float, name: String)] = []
+        var found: [(weight: Float, name: String)] = []
         text.eachSymbol { symbol in
             let weights = self[symbol]
-            if weights != .zero { said.append((weights[one] - weights[other], names[Int(symbol)])) }
+            if weights != .zero { found.append((weights[one] - weights[other], names[Int(symbol)])) }
         }
-        return said.sorted { $0.weight > $1.weight }.prefix(3).map(\.name).joined(separator: ", ")
+        return found.sorted { $0.weight > $1.weight }.prefix(3).map(\.name).joined(separator: ", ")
     }
 }

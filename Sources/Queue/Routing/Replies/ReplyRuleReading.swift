@@ -162,8 +162,8 @@ struct ReplyRuleReading {
             }
             against = named
         }
-        let said = fields[2] == "-" ? fields[1] : fields[2]
-        var rule = ReplyRule(replyClass: replyClass, against: against, name: "\(place): \(said)")
+        let found = fields[2] == "-" ? fields[1] : fields[2]
+        var rule = ReplyRule(replyClass: replyClass, against: against, name: "\(place): \(found)")
         if fields[1] != "-" {
             for condition in fields[1].split(separator: " ") {
                 try rule.conditions.add(String(condition))

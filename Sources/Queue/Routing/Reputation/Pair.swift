@@ -76,7 +76,7 @@ struct Pair: Sendable {
     }
 
     /// The short-term counts, summed over all nodes.
-    func recentOfAll(at now: Instant) -> Tally {
+    func recentClusterTally(at now: Instant) -> Tally {
         var all = recent * Recent.decay(sum: recent.sum, from: recentAt, to: now, floor: floor)
         for peer in peers where peer.restart == block.restart {
             all += peer.recent * Recent.decay(sum: peer.recent.sum, from: peer.at, to: now, floor: floor)
@@ -84,7 +84,7 @@ struct Pair: Sendable {
         return all
     }
 
-    func stepOfAll() -> Block.Step {
+    func clusterStepTally() -> Block.Step {
         var all = block.step
         for peer in peers where peer.term == block.term { all += peer.step }
         return all
@@ -135,7 +135,7 @@ struct Pair: Sendable {
     func isNegligible(_ perNanosecond: Double, at now: Instant) -> Bool {
         let hasState = block.phase != .open || (block.term > 0 && now - block.since < Pair.stateKept)
         let slow = total.sum * Decay.factor(from: totalAt, to: now, perNanosecond: perNanosecond)
-        return !hasState && slow < Pair.negligible && recentOfAll(at: now).sum < Pair.negligible
+        return !hasState && slow < Pair.negligible && recentClusterTally(at: now).sum < Pair.negligible
     }
 
     /// How long a pair is kept after its block has ended, so that its term outranks late gossip that would revive the block.

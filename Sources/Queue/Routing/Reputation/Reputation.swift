@@ -158,7 +158,7 @@ package struct Reputation: Sendable {
             case (.refused, false): .refused
             case (.refused, true): .refusedLater
             }
-        if fromFeedback { noteFeedback(upstream, isConfirmation: evidence == .good, at: now, seen: now) }
+        if fromFeedback { recordFeedback(upstream, isConfirmation: evidence == .good, at: now, seen: now) }
         let slot = findOrCreateSlot(upstream, provider, at: now)
         let worth = kind == .accepted ? acceptedWorth[upstream] : 1
         pairs[slot].add(kind, worth: worth, perNanosecond, at: now)
@@ -172,7 +172,7 @@ package struct Reputation: Sendable {
     }
 
     /// Records that the upstream sent feedback at time `seen`, of which this node learned at `now`.
-    mutating func noteFeedback(_ upstream: Int, isConfirmation: Bool, at now: Instant, seen: Instant) {
+    mutating func recordFeedback(_ upstream: Int, isConfirmation: Bool, at now: Instant, seen: Instant) {
         func later(_ one: Instant?) -> Instant { max(one ?? seen, seen) }
         feedback[upstream].last = later(feedback[upstream].last)
         if isConfirmation { feedback[upstream].lastConfirmation = later(feedback[upstream].lastConfirmation) }
@@ -205,7 +205,7 @@ package struct Reputation: Sendable {
         guard upstreams.indices.contains(upstream) else { return }
         let all = provider.map { [findOrCreateSlot(upstream, $0, at: now)] } ?? slots(of: upstream)
         for slot in all {
-            if pairs[slot].block.phase != .open { note(.unblocked, slot) }
+            if pairs[slot].block.phase != .open { record(.unblocked, slot) }
             pairs[slot].block.nextTerm(.open, at: now)
             pairs[slot].block.since = now
             pairs[slot].block.lastProbe = nil
@@ -283,7 +283,7 @@ package struct Reputation: Sendable {
         return changes
     }
 
-    mutating func note(_ change: ReputationEvent.Change, _ slot: Int) {
+    mutating func record(_ change: ReputationEvent.Change, _ slot: Int) {
         guard changes.count < Reputation.maximumEvents else { return }
         changes.append(
             ReputationEvent(upstream: pairs[slot].upstream, provider: pairs[slot].provider, change: change))

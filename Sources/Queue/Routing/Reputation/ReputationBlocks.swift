@@ -42,7 +42,7 @@ extension Reputation {
 
     private func earliestProbe(_ slot: Int) -> Instant {
         let block = pairs[slot].block
-        let isPromising = pairs[slot].stepOfAll().good > 0
+        let isPromising = pairs[slot].clusterStepTally().good > 0
         return (block.lastProbe ?? block.since) + (isPromising ? Reputation.quickProbe : settings.probeInterval)
     }
 
@@ -94,7 +94,7 @@ extension Reputation {
         case .blocked:
             // A probe was refused, so start a new term, which discards the earlier good probes.
             let block = pairs[slot].block
-            guard block.probes > 0 || pairs[slot].stepOfAll().good > 0 else { break }
+            guard block.probes > 0 || pairs[slot].clusterStepTally().good > 0 else { break }
             pairs[slot].block.nextTerm(.blocked, at: now)
             publications[upstream].isUrgent = true
         }
@@ -130,16 +130,16 @@ extension Reputation {
                 step(slot, at: now)
             }
         case .blocked:
-            guard pairs[slot].stepOfAll().good >= Reputation.goodProbesToReturn else { return }
+            guard pairs[slot].clusterStepTally().good >= Reputation.goodProbesToReturn else { return }
             pairs[slot].block.nextTerm(.returning, level: 1, at: now)
             restart(slot, at: now)
-            note(.returning(percent: pairs[slot].block.percent), slot)
+            record(.returning(percent: pairs[slot].block.percent), slot)
         }
     }
 
     private func isRefusing(_ slot: Int, atLeast refusals: Double, at now: Instant) -> Bool {
         let pair = pairs[slot]
-        let latest = pair.recentOfAll(at: now)
+        let latest = pair.recentClusterTally(at: now)
         guard latest.refused >= refusals else { return false }
         let good = latest.good(acceptedWorth: acceptedWorth[pair.upstream])
         // Refusals must lead by one standard deviation, because half of a few results can be refusals by chance.
@@ -153,13 +153,13 @@ extension Reputation {
         guard pair.provider != .other, confirms(pair.upstream, at: now),
             Double(pair.reportedInRow) >= Reputation.refusalsToBlock
         else { return false }
-        let earlier = max(0, pair.total.refused - pair.recentOfAll(at: now).refused)
+        let earlier = max(0, pair.total.refused - pair.recentClusterTally(at: now).refused)
         let rate = (earlier + 1) / (earlier + pair.total[.confirmed] + 2)
         return Decay.power(rate, Double(pair.reportedInRow)) < 1e-6
     }
 
     private func isStepDone(_ slot: Int, at now: Instant) -> Bool {
-        let step = pairs[slot].stepOfAll()
+        let step = pairs[slot].clusterStepTally()
         if step.good >= settings.goodPerStep { return true }
         return now - pairs[slot].block.stepBegan >= Reputation.quietStep
             && step.goodResults >= Reputation.quietStepResults && step.refused * 4 <= step.goodResults
@@ -170,7 +170,7 @@ extension Reputation {
         pairs[slot].block.nextTerm(.blocked, at: now)
         pairs[slot].block.lastProbe = nil
         publications[pairs[slot].upstream].isUrgent = true
-        note(.blocked(reply: pairs[slot].lastReply), slot)
+        record(.blocked(reply: pairs[slot].lastReply), slot)
     }
 
     private mutating func step(_ slot: Int, at now: Instant) {
@@ -178,10 +178,10 @@ extension Reputation {
         publications[pairs[slot].upstream].isUrgent = true
         if level < Block.levels {
             pairs[slot].block.nextTerm(.returning, level: level, at: now)
-            note(.returning(percent: pairs[slot].block.percent), slot)
+            record(.returning(percent: pairs[slot].block.percent), slot)
         } else {
             pairs[slot].block.nextTerm(.open, at: now)
-            note(.unblocked, slot)
+            record(.unblocked, slot)
         }
     }
 
@@ -208,7 +208,7 @@ extension Reputation {
                 block.lastProbe = later(before.lastProbe, other.lastProbe)
             }
             pairs[slot].block = block
-            if (before.phase, before.level) != (block.phase, block.level) { note(change(slot), slot) }
+            if (before.phase, before.level) != (block.phase, block.level) { record(change(slot), slot) }
         } else if before.term == other.term {
             pairs[slot].block.lastProbe = later(before.lastProbe, other.lastProbe)
             pairs[slot].block.probes = max(before.probes, other.probes)

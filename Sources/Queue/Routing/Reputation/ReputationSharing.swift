@@ -116,9 +116,9 @@ extension Reputation {
         let hash = Reputation.hash(value)
         guard nodes[number].lastValues[upstream] != hash else { return }
         nodes[number].lastValues[upstream] = hash
-        if let seen = record.feedback.last { noteFeedback(upstream, isConfirmation: false, at: now, seen: seen) }
+        if let seen = record.feedback.last { recordFeedback(upstream, isConfirmation: false, at: now, seen: seen) }
         if let seen = record.feedback.lastConfirmation {
-            noteFeedback(upstream, isConfirmation: true, at: now, seen: seen)
+            recordFeedback(upstream, isConfirmation: true, at: now, seen: seen)
         }
         var present: [UInt16] = []
         for entry in record.entries {

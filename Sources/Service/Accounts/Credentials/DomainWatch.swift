@@ -108,8 +108,8 @@ package final class DomainWatch: Sendable {
             .dkimUnpublished, severity: .warning, subject: key.domain,
             summary: "the DKIM record \(key.recordName) \(check.detail ?? "is missing")",
             effect: "receivers cannot verify the signatures of \(key.domain), and may reject its mail",
-            baton: "keeps signing with the key, and looks up the record every 15 s",
-            you: "publish the record that this command prints: baton domain list \(key.domain)")
+            automaticAction: "keeps signing with the key, and looks up the record every 15 s",
+            remedy: "publish the record that this command prints: baton domain list \(key.domain)")
     }
 
     /// Looks up the keys' DNS records without DNSSEC validation, which most receivers do not require either.

@@ -37,8 +37,8 @@ extension ProblemAnswer {
                 .packetLoss, severity: .warning, subject: [facts.name, peer].sorted().joined(separator: " and "),
                 summary: "\(facts.name) retransmits \(Int((share * 100).rounded())) % of its packets to \(peer)",
                 effect: "replication between them is slow, so clients may wait longer",
-                baton: "acknowledges mail as soon as any majority has stored it",
-                you: "check the network between \(facts.name) and \(peer): ping, mtr, ip -s link")
+                automaticAction: "acknowledges mail as soon as any majority has stored it",
+                remedy: "check the network between \(facts.name) and \(peer): ping, mtr, ip -s link")
             return ProblemAnswer(problem, nodes: [facts.name])
         }
     }
@@ -64,12 +64,12 @@ extension Problem {
             return Problem(
                 .nodeNameTaken, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
                 effect: "one of the two nodes with this name is excluded from the cluster",
-                baton: "uses the one that connected first",
-                you: "give the other node a unique node.name; after a replacement, wait a few minutes instead")
+                automaticAction: "uses the one that connected first",
+                remedy: "give the other node a unique node.name; after a replacement, wait a few minutes instead")
         }
         return Problem(
             .peerRefused, severity: .warning, subject: peer.reason, summary: "\(peer.address): \(peer.reason)",
-            effect: "this node cannot communicate with that peer", baton: "retries every second",
-            you: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
+            effect: "this node cannot communicate with that peer", automaticAction: "retries every second",
+            remedy: peer.remedy.isEmpty ? "fix the cause given above; run baton doctor on both nodes" : peer.remedy)
     }
 }

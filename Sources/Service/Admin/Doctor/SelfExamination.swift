@@ -39,16 +39,16 @@ final class SelfExamination: Sendable {
         }
         let (machine, domains) = state.withLock { ($0.machine, $0.domains.filter { $0.value.line.result == .fail }) }
         let sources = state.withLock { $0.sources }.sorted { $0.key < $1.key }.compactMap { address, found in
-            found.lines.last { $0.result == .fail }.map { problem($0, subject: address, you: "baton doctor") }
+            found.lines.last { $0.result == .fail }.map { problem($0, subject: address, remedy: "baton doctor") }
         }
         return machine.filter { $0.result == .fail }.compactMap { machineProblem($0, upstreams) } + sources
             + domains.sorted { $0.key < $1.key }.prefix(Self.domainsPerRound).map {
-                problem($1.line, subject: $0, you: "baton domain check \($0)")
+                problem($1.line, subject: $0, remedy: "baton domain check \($0)")
             }
     }
 
     private func machineProblem(_ line: ExaminationAnswer.Line, _ upstreams: [UpstreamStatus]) -> Problem? {
-        var problem = problem(line, subject: line.check, you: "baton doctor")
+        var problem = problem(line, subject: line.check, remedy: "baton doctor")
         guard line.check == "mx" else { return problem }
         let names = relay.currentConfiguration.upstreams.filter { $0.kind == .mx }.map(\.name)
         let direct = upstreams.filter { names.contains($0.name) }
@@ -58,7 +58,7 @@ final class SelfExamination: Sendable {
         return problem.concerning(upstream: first.name)
     }
 
-    private func problem(_ line: ExaminationAnswer.Line, subject: String, you command: String) -> Problem {
+    private func problem(_ line: ExaminationAnswer.Line, subject: String, remedy command: String) -> Problem {
         let effect =
             switch line.check {
             case "domain": "receivers may reject this domain's mail, or treat it as spam"
@@ -69,7 +69,7 @@ final class SelfExamination: Sendable {
             }
         return Problem(
             .checkFailed, severity: .warning, subject: subject, summary: line.text, effect: effect,
-            baton: "keeps checking", you: "for the details: \(command)")
+            automaticAction: "keeps checking", remedy: "for the details: \(command)")
     }
 
     /// Begins a round, and returns its findings on domains and source addresses. If the DNS is slow, they are those of an earlier round.

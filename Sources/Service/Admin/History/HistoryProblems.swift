@@ -15,8 +15,8 @@ extension HistoryCondition {
                     summary:
                         "disk space is short: finished messages were dropped from the history, up to \(trimmed.file)",
                     effect: "this node cannot find those messages, or report them by domain or sender",
-                    baton: "drops the oldest days first, and keeps the totals and all unfinished messages",
-                    you: "free disk space or enlarge the disk: df -h"))
+                    automaticAction: "drops the oldest days first, and keeps the totals and all unfinished messages",
+                    remedy: "free disk space or enlarge the disk: df -h"))
         }
         if !quarantined.isEmpty {
             let names = Set(quarantined.map(\.original)).sorted().joined(separator: ", ")
@@ -24,8 +24,9 @@ extension HistoryCondition {
                 Problem(
                     .historyDamaged, severity: .warning, summary: "damaged history files were quarantined: \(names)",
                     effect: "find and report may be incomplete for those days; other days are not affected",
-                    baton: "fetches those days from other nodes; a single node rebuilds what its journals still have",
-                    you:
+                    automaticAction:
+                        "fetches those days from other nodes; a single node rebuilds what its journals still have",
+                    remedy:
                         "check the disk; if no other node has those days, delete history/damaged-* in the data directory"
                 ))
         }

@@ -146,7 +146,7 @@ extension Problem {
             .broadcastStalled, severity: .warning, subject: id,
             summary: "the broadcast to \(definition.list.name) has stopped: \(reason)",
             effect: "\(definition.contacts - broadcast.progress.cursor.position) contacts have not got it yet",
-            baton: "continues where it stopped once the cause is gone",
-            you: "baton broadcast show \(id) · baton broadcast cancel \(id)")
+            automaticAction: "continues where it stopped once the cause is gone",
+            remedy: "baton broadcast show \(id) · baton broadcast cancel \(id)")
     }
 }

@@ -58,8 +58,8 @@ package final class ComplaintWatch: Sendable {
                             "\((rate * 10_000).rounded() / 100) % of the mail from \(row.key) at \(provider) was reported as spam "
                             + "in 24 hours (\(row.complained) of \(row.delivered))",
                         effect: "from 0.3 %, mailbox providers reject this sender's mail or file it as spam",
-                        baton: "keeps delivering",
-                        you: "baton report --rates --by sender --at \(provider.shellQuoted) --since 24h"))
+                        automaticAction: "keeps delivering",
+                        remedy: "baton report --rates --by sender --at \(provider.shellQuoted) --since 24h"))
             }
         }
         return Array(problems.prefix(20))

@@ -129,13 +129,13 @@ package final class HistoryReplicator: Sendable {
             if last.state == .copying { log.log("history-copied", .info, [.init("rows", "\(last.copiedRows)")]) }
             return isNew
         } catch {
-            let (isRepeated, isCopying) = state.withLock { state in
+            let (interceptRepeat, isCopying) = state.withLock { state in
                 defer { state.progress.error = error.text }
                 if state.progress.state == .complete { state.progress.state = .comparing }
                 return (state.progress.error == error.text, state.progress.state == .copying)
             }
             // Log a failed comparison only at debug level: it happens whenever a peer stops, which is logged elsewhere.
-            if !isRepeated, !Task.isCancelled {
+            if !interceptRepeat, !Task.isCancelled {
                 log.log("history-copy-failed", isCopying ? .warning : .debug, [.init("reason", error.text)])
             }
             return true

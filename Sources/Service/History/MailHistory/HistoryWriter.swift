@@ -320,7 +320,7 @@ package final class HistoryWriter {
             try day.change(command.message, recipient) { row in
                 let isRestored = row.state == .cancelled && (state == .waiting || state == .held)
                 guard !row.state.isFinal || isRestored else { return false }
-                if isRestored { uncount(row, in: day) }
+                if isRestored { leaveDestinationWindow(row, in: day) }
                 row.state = state == .waiting && row.wasDeferred ? .deferred : state
                 row.changed = max(command.time, row.accepted)
                 if state != .waiting {
@@ -356,7 +356,7 @@ package final class HistoryWriter {
     }
 
     /// Reverses the count of a cancellation when the message is restored.
-    private func uncount(_ row: MailRow, in day: DayFile) {
+    private func leaveDestinationWindow(_ row: MailRow, in day: DayFile) {
         guard !row.isReport else { return }
         var key = classifier.key(of: row)
         key.upstream = row.upstream

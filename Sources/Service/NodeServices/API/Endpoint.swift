@@ -66,12 +66,11 @@ package typealias QueryEndpoint<Response> = Endpoint<NoBody, Response>
 // MARK: Declaring
 
 extension Endpoint {
-    package static func get(_ path: String, _ role: Role, _ summary: String, query: [String] = []) -> Self
+    package static func get(_ path: String, _ role: Role, _ summary: String) -> Self
     where Request == NoBody {
         Self(
             description: .init(
-                method: "GET", path: path, access: .role(role), requestType: Request.self, summary: summary,
-                queryNames: query))
+                method: "GET", path: path, access: .role(role), requestType: Request.self, summary: summary))
     }
 
     /// - Parameter unlisted: The parameters that the manual's table omits, such as those that only nodes send.

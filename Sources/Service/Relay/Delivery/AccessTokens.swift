@@ -107,8 +107,8 @@ final class AccessTokens {
             summary: "Baton cannot get an OAuth token for \(upstream) from \(client.tokenURL)", says: failure.text,
             effect: left.map { "none for \($0.short), while the current token is valid" }
                 ?? "its mail uses the other upstreams or waits",
-            baton: "does not bounce mail because of this, and retries at least every 30 s",
-            you: failure.isPermanent
+            automaticAction: "does not bounce mail because of this, and retries at least every 30 s",
+            remedy: failure.isPermanent
                 ? "check the client ID, secret, refresh token and scope; a changed file needs no reload"
                 : "check that this node can reach the token endpoint")
     }

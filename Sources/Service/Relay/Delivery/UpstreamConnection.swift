@@ -222,7 +222,7 @@ final class UpstreamConnection {
             opened = try await Connection.connect(
                 to: target.address, from: source?.address, on: deliveries.host.loop,
                 deadline: Clock.instant() + timeouts.connect)
-            opened.heedsCancellation = false
+            opened.honoursCancellation = false
             opened.pool = deliveries.pool
             connection = opened
             if isQuitting { throw .cancelled }
@@ -325,7 +325,7 @@ final class UpstreamConnection {
 
     private func receive(_ connection: Connection) {
         while !hasEnded {
-            switch connection.receivePresent() {
+            switch connection.receiveAvailable() {
             case .moved: processInput(connection)
             case .wouldBlock: return
             case _ where isDotWithheld: handle(.connectionEnded("the lease ended before the final dot was sent"))

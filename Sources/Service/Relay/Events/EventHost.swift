@@ -117,7 +117,7 @@ package final class EventHost: @unchecked Sendable {
         guard !log.webhooks.isEmpty else { return }
         let others = host.withNode { node in
             node.live(at: Clock.now()).filter {
-                live.contains($0.node) && node.says(EventHost.gossipKey, of: $0) == [1]
+                live.contains($0.node) && node.gossipValue(EventHost.gossipKey, of: $0) == [1]
             }
         }
         let names = canSend ? Set(others.map(\.node) + [host.withNode { $0.replica.node }]).sorted() : []
@@ -163,8 +163,9 @@ package final class EventHost: @unchecked Sendable {
             status.problems.append(
                 Problem(
                     .eventsLost, severity: .warning, summary: "\(count) events could not be stored: \(last.reason)",
-                    effect: "webhooks, feeds and reports lack them", baton: "accepts and delivers mail as usual",
-                    you: "check the disk: df -h"))
+                    effect: "webhooks, feeds and reports lack them",
+                    automaticAction: "accepts and delivers mail as usual",
+                    remedy: "check the disk: df -h"))
         }
     }
 }
@@ -195,8 +196,8 @@ extension Problem {
         self.init(
             .webhookFailing, severity: .warning, subject: webhook.name, summary: summary,
             effect: "the application gets its events late, or not at all; mail is not affected",
-            baton: "retries each event for 3 days",
-            you: "baton webhook list · baton webhook test \(webhook.name.shellQuoted)")
+            automaticAction: "retries each event for 3 days",
+            remedy: "baton webhook list · baton webhook test \(webhook.name.shellQuoted)")
     }
 }
 

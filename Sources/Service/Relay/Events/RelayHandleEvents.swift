@@ -40,13 +40,13 @@ extension NodeHost {
             // An application would stop writing to the whole group after a hard bounce.
             if event.kind == .bounced, report.isOfOtherAddress { event.cause = .soft }
             // If the mail was first sent to an upstream without feedback, that `250` has already produced a delivery event.
-            let isRepeated =
+            let interceptRepeat =
                 event.kind == .delivered
                 && report.notes.contains { $0.kind == .resent && !reporting.contains($0.upstream) }
             // Senders must not learn of the archive copy.
             let isArchive = policy.isArchive(Address(parsed: report.record.recipient))
             let isDoubtful = event.kind == .unsubscribed && !report.isCertain
-            if isRepeated || isDoubtful || isArchive || report.record.isSuperseded || report.event.isUnattributed {
+            if interceptRepeat || isDoubtful || isArchive || report.record.isSuperseded || report.event.isUnattributed {
                 event.kind = .relayed
             }
             return event

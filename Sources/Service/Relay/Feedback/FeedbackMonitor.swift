@@ -122,7 +122,7 @@ package final class FeedbackMonitor: Sendable {
         return Problem(
             .feedbackFailing, severity: .warning, subject: name, summary: summary,
             effect: "applications get no delivered events, and bounces and complaints may be missed",
-            baton: "keeps sending; the problem ends with the first report that works", you: advice
+            automaticAction: "keeps sending; the problem ends with the first report that works", remedy: advice
         ).concerning(upstream: name)
     }
 }

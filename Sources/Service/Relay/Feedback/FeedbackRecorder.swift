@@ -59,14 +59,14 @@ package final class FeedbackRecorder: Sendable {
         var log: @Sendable (FeedbackRecord) -> Void
         /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
         var publish: @Sendable ([MatchedReport]) async -> String?
-        var applyToKeptMail: @Sendable ([DeliveryClaim]) async -> [KeptVerdict]
+        var applyToKeptMail: @Sendable ([MatchedReport]) async -> [KeptVerdict]
         /// False while any node may run an older release, which does not replicate all of its reports.
         var areReportsShared: @Sendable () async -> Bool
     }
 
     struct State: Sendable {
         var index = SentIndex()
-        var seenEvents = HeardEvents()
+        var seenEvents = SeenEvents()
         /// The `seenEvents` that are not on disk yet. Their duplicates are not acknowledged, because the write may still fail.
         var unstored: Set<EventKey> = []
         /// The recipients whose transaction with a reporting upstream has no result yet.
@@ -166,7 +166,7 @@ package final class FeedbackRecorder: Sendable {
     func isFromThisProcess(_ sent: SentIndex.Sent?) -> Bool { sent.map { $0.isOwn && $0.at >= started } ?? false }
 
     /// Indexes a recipient that an upstream accepted. Called on the loop.
-    func indexDelivery(_ result: Note.Result) {
+    func indexDelivery(_ result: LogEvent.Result) {
         defer {
             state.withLock { state in
                 if !state.inFlight.isEmpty {
@@ -202,7 +202,7 @@ package final class FeedbackRecorder: Sendable {
         if isTagged { names = [.index(sent.message, sent.recipient), .message(sent.message)] }
         guard let form else { return names }
         if !isTagged, form.namesMessages { names.append(.message(sent.message)) }
-        let remoteID = SpokenReply.remoteID(ofAccepting: reply[...])
+        let remoteID = QuotedReply.remoteID(ofAccepting: reply[...])
         if form.namesTransactions, let remoteID {
             return names + [.transaction(String(decoding: remoteID, as: UTF8.self), upstream: upstream)]
         }

@@ -263,7 +263,7 @@ extension FeedbackRecorder {
     func applyToLocalKeptMail(_ reports: [MatchedReport]) async -> [KeptVerdict] {
         let claims = reports.map { report in
             report.keptRecipientIndex.map {
-                DeliveryClaim(
+                MatchedReport(
                     report.feedbackEvent, message: report.record.message, recipient: $0, journal: report.sent?.journal,
                     mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)
             }

@@ -37,7 +37,7 @@ extension MailNote {
 
     /// Whether this bounce had a cause other than the address, such as a block or a full mailbox.
     fileprivate var clearsAddress: Bool {
-        guard !isSuperseded, let spoken = SpokenReply(reply.utf8) else { return isSuperseded }
+        guard !isSuperseded, let spoken = QuotedReply(reply.utf8) else { return isSuperseded }
         let meaning = ReplyClassifier.standard.classify(
             code: code, enhanced: spoken.enhanced?.description ?? "",
             text: String(decoding: spoken.text, as: UTF8.self), provider: nil, stage: nil)

@@ -21,8 +21,8 @@ struct CertificateWatch {
             Problem(
                 .certificateUnusable, severity: .warning, summary: "a changed certificate was not loaded: \($0)",
                 effect: "the renewal is not in effect, and the next start may fail",
-                baton: "keeps the previous certificate, and tries again every \(Self.interval.short)",
-                you: "fix the files and the script that writes them; no reload is needed")
+                automaticAction: "keeps the previous certificate, and tries again every \(Self.interval.short)",
+                remedy: "fix the files and the script that writes them; no reload is needed")
         }
     }
 }

@@ -50,14 +50,14 @@ package final class EventRing: Sendable {
         }
     }
 
-    func add(_ note: Note) {
-        guard note.isEvent else { return }
-        let (name, fields) = note.nameAndFields
+    func add(_ logEvent: LogEvent) {
+        guard logEvent.isEvent else { return }
+        let (name, fields) = logEvent.nameAndFields
         add(name, fields)
     }
 }
 
-extension Note {
+extension LogEvent {
     fileprivate var isEvent: Bool {
         switch self {
         case .accepted, .result, .done, .suppressed, .resent: false

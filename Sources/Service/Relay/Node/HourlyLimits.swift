@@ -30,25 +30,25 @@ final class HourlyLimits {
         guard !host.isStopped else { return }
         let now = Clock.now()
         if host.server?.hasUserLimits == true || host.keys.hasLimits {
-            for said in host.withNode({ $0.said(HourlyUse.key, at: now) }) { usage.absorb(said, at: now.wall) }
-            host.feed(.describe(HourlyUse.key, usage.told(at: now.wall)))
+            for said in host.withNode({ $0.gossipValues(HourlyUse.key, at: now) }) { usage.absorb(said, at: now.wall) }
+            host.feed(.describe(HourlyUse.key, usage.publish(at: now.wall)))
         }
         host.loop.timer(at: now.instant + HourlyLimits.gossipInterval) { [weak self] in self?.exchange() }
     }
 
-    func check(_ quota: Quota) -> HourlyUse.Taken {
+    func check(_ quota: Quota) -> HourlyUse.Reservation {
         usage.ask(quota.user, recipients: 1, quota.limits, at: Clock.wall())
     }
 
-    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken {
+    func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation {
         await reserve(QuotaRequest(user: quota.user, messages: messages, recipients: recipients, limits: quota.limits))
     }
 
-    private func reserve(_ question: QuotaRequest) async -> HourlyUse.Taken {
+    private func reserve(_ question: QuotaRequest) async -> HourlyUse.Reservation {
         let living = host.withNode { $0.live(at: Clock.now()) }
         if let counter = HourlyUse.counter(of: question.user, among: living), counter != localNode,
             let answer = await host.peerRequests.ask(counter, question.encoded, timeout: HourlyLimits.timeout),
-            let taken = HourlyUse.Taken(answer: answer)
+            let taken = HourlyUse.Reservation(answer: answer)
         {
             return taken
         }
@@ -116,7 +116,7 @@ private struct QuotaRequest {
     }
 }
 
-extension HourlyUse.Taken {
+extension HourlyUse.Reservation {
     /// The encoded response: the seconds to wait, 0 if granted, or `UInt64.max` if it can never be granted.
     fileprivate var answer: [UInt8] {
         var writer = ByteWriter()

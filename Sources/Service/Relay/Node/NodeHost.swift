@@ -198,9 +198,9 @@ package final class NodeHost: @unchecked Sendable {
         case .forgotten(let peer): forget(peer)
         case .asked(let peer, let ask): peerRequests.handleRequest(by: peer, ask)
         case .answered(let peer, let answer): peerRequests.handleResponse(by: peer, answer)
-        case .note(let note):
-            if case .result(let result) = note { feedback?.indexDelivery(result) }
-            publish(note)
+        case .log(let logEvent):
+            if case .result(let result) = logEvent { feedback?.indexDelivery(result) }
+            publish(logEvent)
         case .drainRequested(let record): handleDrainRequest(record)
         case .drainSessions: drainSessions()
         case .admitSessions: admitSessions()
@@ -284,9 +284,9 @@ package final class NodeHost: @unchecked Sendable {
     }
 
     @inline(__always)
-    func publish(_ note: Note) {
-        logEntries.append(.nodeEvent(note, Clock.wall()))
-        events.add(note)
+    func publish(_ logEvent: LogEvent) {
+        logEntries.append(.nodeEvent(logEvent, Clock.wall()))
+        events.add(logEvent)
     }
 
     func takeTicket() -> Ticket {
@@ -378,7 +378,7 @@ extension NodeHost {
     /// Scans the queue over several turns, so that mail and heartbeats are not delayed.
     func list(_ filter: QueueFilter, limit: Int) async -> (messages: [MessageStatus], matched: Int) {
         var walk = QueueWalk(filter, limit: limit)
-        while !withNode({ $0.look(&walk, most: NodeHost.listedPerTurn, at: Clock.now()) }) {
+        while !withNode({ $0.advance(&walk, most: NodeHost.listedPerTurn, at: Clock.now()) }) {
             do { try await loop.sleep(until: Clock.instant()) } catch { break }
         }
         return withNode { $0.found(walk) }

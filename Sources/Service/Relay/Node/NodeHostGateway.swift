@@ -37,13 +37,13 @@ extension NodeHost: NodeGateway {
 
     package func reportLostSubmitter(_ id: MessageID) { feed(.submitterGone(id)) }
 
-    package func check(_ quota: Quota) -> HourlyUse.Taken { hourlyLimits?.check(quota) ?? .granted }
+    package func check(_ quota: Quota) -> HourlyUse.Reservation { hourlyLimits?.check(quota) ?? .granted }
 
-    package func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Taken {
+    package func charge(_ quota: Quota, messages: Int, recipients: Int) async -> HourlyUse.Reservation {
         await hourlyLimits?.charge(quota, messages: messages, recipients: recipients) ?? .granted
     }
 
-    package func withClients<Result>(_ body: (inout ClientBook) -> Result) -> Result {
+    package func withClients<Result>(_ body: (inout ClientUsage) -> Result) -> Result {
         withNode { body(&$0.clients) }
     }
 

@@ -6,7 +6,7 @@ extension NodeHost {
     private static let deliveryReportRetries = 20
 
     /// Applies delivery reports to mail that is kept for resending. Returns once the frames are committed. Call it on the loop.
-    func applyToKeptMail(_ claims: [DeliveryClaim]) async -> [KeptVerdict] {
+    func applyToKeptMail(_ claims: [MatchedReport]) async -> [KeptVerdict] {
         var verdicts = claims.map { _ in KeptVerdict.tryAgain }
         for round in 0...NodeHost.deliveryReportRetries where verdicts.contains(.tryAgain) && !isStopped {
             // Most causes of `.tryAgain`, such as an uncommitted frame or a takeover, last only milliseconds.
@@ -21,7 +21,7 @@ extension NodeHost {
             }
             for start in stride(from: 0, to: local.count, by: 200) {
                 let batch = local[start...].prefix(200)
-                let answers = await runCommands(to: batch.map { index in { .claim($0, claims[index]) } })
+                let answers = await runCommands(to: batch.map { index in { .report($0, claims[index]) } })
                 for (index, answer) in zip(batch, answers) { verdicts[index] = KeptVerdict(answer) }
             }
         }

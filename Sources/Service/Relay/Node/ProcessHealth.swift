@@ -47,8 +47,8 @@ package final class ProcessHealth: Sendable {
                     .descriptorsExhausted, severity: .degraded,
                     summary: "no file descriptors are left (the limit is \(OpenFiles.limit))",
                     effect: "the node cannot accept or open connections, or create files",
-                    baton: "keeps using its open connections, and resumes when descriptors are free",
-                    you: "raise the limit (LimitNOFILE, or sysctl fs.file-max), or lower smtp.maximumConnections"))
+                    automaticAction: "keeps using its open connections, and resumes when descriptors are free",
+                    remedy: "raise the limit (LimitNOFILE, or sysctl fs.file-max), or lower smtp.maximumConnections"))
         }
         let blocked = log.blockedFor
         if blocked >= ProcessHealth.logTimeout {
@@ -56,8 +56,8 @@ package final class ProcessHealth: Sendable {
                 Problem(
                     .logBlocked, severity: .warning, summary: "the log has not been read for \(blocked.short)",
                     effect: "log lines are delayed, and dropped once the buffer is full; mail is not affected",
-                    baton: "logs the number of dropped lines when the reader resumes",
-                    you: "check the program that reads Baton's output: systemctl status systemd-journald"))
+                    automaticAction: "logs the number of dropped lines when the reader resumes",
+                    remedy: "check the program that reads Baton's output: systemctl status systemd-journald"))
         }
         return problems
     }

@@ -103,7 +103,7 @@ package final class RelayHandle: @unchecked Sendable {
         loop.post { [host, pipeline] _ in
             guard !pipeline.isDraining else { return }
             host.withNode {
-                $0.noteDeferredSubmission(
+                $0.recordDeferredSubmission(
                     user: rejection.user, sender: rejection.sender.flatMap { try? Address(path: $0.utf8) },
                     client: rejection.client, reply: rejection.reason, at: Clock.now())
             }
@@ -344,8 +344,8 @@ extension Problem {
     fileprivate static func reloadRefused(_ reason: String) -> Problem {
         Problem(
             .reloadRefused, severity: .warning, summary: "the new configuration was rejected: \(reason)",
-            effect: "the changes are not in effect", baton: "keeps the previous configuration",
-            you: "fix the errors that baton config check FILE lists, then run: baton reload")
+            effect: "the changes are not in effect", automaticAction: "keeps the previous configuration",
+            remedy: "fix the errors that baton config check FILE lists, then run: baton reload")
     }
 
     fileprivate static func restartNeeded(_ changes: [String]) -> Problem {
@@ -354,7 +354,8 @@ extension Problem {
             .restartNeeded, severity: .warning,
             summary: "these changed settings take effect at the next start: \(names)",
             effect: "the node uses their previous values; all other changes were applied",
-            baton: "lists them until the restart", you: "restart the nodes one after another: systemctl restart baton")
+            automaticAction: "lists them until the restart",
+            remedy: "restart the nodes one after another: systemctl restart baton")
     }
 
     fileprivate static func diskBroken(_ failure: FileError) -> Problem {
@@ -362,7 +363,7 @@ extension Problem {
             .diskBroken, severity: .degraded,
             summary: "the data directory cannot be written: \(failure)",
             effect: "the node neither accepts nor delivers mail; accepted mail is still on the disk",
-            baton: "keeps running after its write test at start-up failed, but takes over no journals",
-            you: "repair the disk, then restart baton; baton journal export DIR recovers the queued mail")
+            automaticAction: "keeps running after its write test at start-up failed, but takes over no journals",
+            remedy: "repair the disk, then restart baton; baton journal export DIR recovers the queued mail")
     }
 }

@@ -43,7 +43,7 @@ extension RelayHandle {
                 summary: left > .zero ? "\(file) expires in \(left.short)" : "\(file) has expired",
                 effect: shown.upstream.map { "once it has expired, \($0) may reject connections from this relay" }
                     ?? "once it has expired, clients that verify it cannot connect",
-                baton: "keeps using the certificate", you: "renew it; Baton loads the new files by itself")
+                automaticAction: "keeps using the certificate", remedy: "renew it; Baton loads the new files by itself")
         }
         return expiring + certificateWatch.withLock { $0.problems }
     }

@@ -24,8 +24,9 @@ extension RelayHandle {
                     .upstreamSecretUnusable, severity: .warning,
                     summary: "the token or password file of \(upstream.name) cannot be used: \(error)",
                     effect: "logins fail unless an earlier secret is still valid",
-                    baton: "uses the secret that it read last, if any, and reads the file again at each login",
-                    you: "fix the file and the script that writes it; no reload is needed")
+                    automaticAction:
+                        "uses the secret that it read last, if any, and reads the file again at each login",
+                    remedy: "fix the file and the script that writes it; no reload is needed")
             }
         }
     }

@@ -18,7 +18,7 @@ extension DiskThread {
             case .storePromise(let journal, let promise, _): new.promises[journal] = promise
             case .damaged(let journal): new.damaged.insert(journal)
             case .whole(let journal): new.damaged.remove(journal)
-            case .entomb(let tombstone, _):
+            case .writeTombstone(let tombstone, _):
                 let journal = tombstone.journal
                 new.tombstones[journal] = tombstone.disks
                 new.promises[journal] = nil
@@ -160,7 +160,7 @@ extension DiskThread {
         case .markDisk(let version):
             try withReserve { () throws(FileError) in try directory.mark(version: version) }
             queueEvent(.diskMarked(version: version))
-        case .storePromise, .write, .entomb, .forgetTombstone, .damaged, .whole: break
+        case .storePromise, .write, .writeTombstone, .forgetTombstone, .damaged, .whole: break
         }
     }
 

@@ -40,7 +40,7 @@ extension DiskThread.Job {
     var kind: DiskThread.Kind {
         guard case .request(let request) = self else { return .single }
         return switch request {
-        case .storePromise, .entomb, .forgetTombstone, .damaged, .whole: .ledger
+        case .storePromise, .writeTombstone, .forgetTombstone, .damaged, .whole: .ledger
         case .write: .write
         default: .single
         }

@@ -229,11 +229,11 @@ final class DiskThread: @unchecked Sendable {
 
     /// Drops the jobs that wait for disk space if their journal is about to be deleted anyway.
     private func dropJobsOfRetiredJournals() {
-        for case .request(.entomb(let tombstone, _)) in queue where blocked.contains(tombstone.journal) {
+        for case .request(.writeTombstone(let tombstone, _)) in queue where blocked.contains(tombstone.journal) {
             let before = queue.count
             queue.removeAll { job in
                 switch job {
-                case .request(.entomb), .whenWritten: false
+                case .request(.writeTombstone), .whenWritten: false
                 default: job.journal == tombstone.journal
                 }
             }

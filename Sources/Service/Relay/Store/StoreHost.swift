@@ -89,7 +89,8 @@ final class StoreHost {
                     summary: "the store has up to \(backlog) changes left to fetch from other nodes",
                     effect:
                         "this node asks another whether a recipient is suppressed or has unsubscribed, which is slower",
-                    baton: "keeps fetching them", you: "before stopping another node: baton wait --for can-lose-one"))
+                    automaticAction: "keeps fetching them",
+                    remedy: "before stopping another node: baton wait --for can-lose-one"))
         }
         if let failure = stored.readFailure ?? stored.writeFailure {
             let effect =

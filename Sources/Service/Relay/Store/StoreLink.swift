@@ -64,16 +64,16 @@ extension Problem {
     static func storeFailed(_ failure: DatabaseError, effect: String) -> Problem {
         Problem(
             .databaseFailed, severity: .warning, summary: failure.description, effect: effect,
-            baton: "accepts and delivers mail as usual, and keeps trying",
-            you: "check the file's permissions and the free space: df -h")
+            automaticAction: "accepts and delivers mail as usual, and keeps trying",
+            remedy: "check the file's permissions and the free space: df -h")
     }
 
     static func storeDamaged(_ path: String) -> Problem {
         Problem(
             .storeDamaged, severity: .warning, summary: "the store's file was damaged, and was moved to \(path)",
             effect: "entries in the damaged part are lost unless another node has them",
-            baton: "fills a new file from the readable entries and from the other nodes",
-            you: "check the disk: dmesg · once its name ends in .damaged, delete the file")
+            automaticAction: "fills a new file from the readable entries and from the other nodes",
+            remedy: "check the disk: dmesg · once its name ends in .damaged, delete the file")
     }
 }
 

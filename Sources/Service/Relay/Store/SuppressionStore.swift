@@ -179,14 +179,14 @@ package final class SuppressionStore: @unchecked Sendable {
         guard isWriting else { return }
         store.update { [self] file throws(DatabaseError) in
             try evaluate(changes, in: file)
-        } done: { [self] (result: Result<[Note], DatabaseError>) in
+        } done: { [self] (result: Result<[LogEvent], DatabaseError>) in
             loop.post { [self] _ in
                 guard !host.isStopped else { return }
-                guard case .success(let notes) = result else {
+                guard case .success(let logEvents) = result else {
                     loop.spawnLocal { if await host.pause(SuppressionStore.retry) { self.writePending() } }
                     return
                 }
-                for note in notes { host.publish(note) }
+                for logEvent in logEvents { host.publish(logEvent) }
                 pending.removeFirst(changes.count)
                 writePending()
             }
@@ -195,23 +195,23 @@ package final class SuppressionStore: @unchecked Sendable {
 
     private func evaluate(
         _ changes: [SuppressionChange], in file: StoreFile
-    ) throws(DatabaseError) -> ([StoreEntry], [Note]) {
+    ) throws(DatabaseError) -> ([StoreEntry], [LogEvent]) {
         let now = Clock.wall()
         var inForce: [String: Suppression] = [:]
         for record in try records(changes.flatMap(\.keys), in: file) where record.isVisible(at: now) {
             inForce[record.key] = Suppression(record)
         }
-        var (entries, notes): ([StoreEntry], [Note]) = ([], [])
+        var (entries, logEvents): ([StoreEntry], [LogEvent]) = ([], [])
         for change in changes {
-            guard let (writes, note) = change.effect(on: { inForce[$0] }) else { continue }
-            notes.append(note)
+            guard let (writes, logEvent) = change.effect(on: { inForce[$0] }) else { continue }
+            logEvents.append(logEvent)
             for write in writes {
                 let entry = StoreEntry(write.key, write.value, write.expiry)
                 entries.append(entry)
                 inForce[write.key] = Suppression(record(entry))
             }
         }
-        return (entries, notes)
+        return (entries, logEvents)
     }
 
     private func record(_ entry: StoreEntry) -> ClusterRecord {
@@ -267,8 +267,8 @@ package final class SuppressionStore: @unchecked Sendable {
     package func write(_ writes: [RecordWrite], by: String) async -> Result<RecordOutcome, DatabaseError> {
         let entries = writes.map { StoreEntry($0.key, $0.value, $0.expiry) }
         let result = await store.write(entries, within: RelayHandle.timeout)
-        if case .success = result, let note = Note(suppressionsIn: writes, by: by) {
-            await loop.perform { [self] in host.publish(note) }
+        if case .success = result, let logEvent = LogEvent(suppressionsIn: writes, by: by) {
+            await loop.perform { [self] in host.publish(logEvent) }
         }
         return result.map { $0 ? .done : .unanswered }
     }

@@ -10,7 +10,7 @@ package import Primitives
 ///
 /// Periods are aligned to the wall clock, so all nodes share them. Usage is a sliding window: the current period's
 /// count, plus the previous period's weighted by its overlap with the window.
-package struct ClientBook: Sendable {
+package struct ClientUsage: Sendable {
     package enum Client: Hashable, Sendable {
         /// An IPv4 address, or the /64 network of an IPv6 address, which usually belongs to one customer.
         case address(String)
@@ -157,25 +157,25 @@ package struct ClientBook: Sendable {
 
     private mutating func makeRoom(for key: Key, at now: WallTime) -> Bool {
         guard counts.count >= sweepAt, counts[key] == nil else { return true }
-        guard now - sweptAt >= .seconds(1) else { return counts.count < ClientBook.maximumCounts }
+        guard now - sweptAt >= .seconds(1) else { return counts.count < ClientUsage.maximumCounts }
         sweptAt = now
         counts = counts.filter { $1.used(at: now, $0.period) > 0 }
-        sweepAt = min(max(1024, 2 * counts.count), ClientBook.maximumCounts)
-        return counts.count < ClientBook.maximumCounts
+        sweepAt = min(max(1024, 2 * counts.count), ClientUsage.maximumCounts)
+        return counts.count < ClientUsage.maximumCounts
     }
 
     /// Marks a counter for publishing once it reaches a quarter of the limit, divided by the number of nodes.
     private mutating func consider(_ key: Key, part: Double) {
         // Assume at least three nodes: none are known before the first heartbeat, and early connections may stay open.
         guard part * Double(4 * max(nodes, 3)) >= 1 else { return }
-        guard sharesToPublish[key] != nil || sharesToPublish.count < 16 * ClientBook.maximumPublished else { return }
+        guard sharesToPublish[key] != nil || sharesToPublish.count < 16 * ClientUsage.maximumPublished else { return }
         sharesToPublish[key] = part
     }
 }
 
 // MARK: - Sharing
 
-extension ClientBook {
+extension ClientUsage {
     static let record = "clients"
     private static let format: UInt8 = 1
 
@@ -192,11 +192,11 @@ extension ClientBook {
             counts[key].map { $0.used(at: now, key.period) > 0 } ?? false
         }
         var writer = ByteWriter()
-        writer.write(ClientBook.format)
+        writer.write(ClientUsage.format)
         // A stable order keeps the record identical while the counts are, so gossip need not resend it.
         let order = sharesToPublish.sorted { ($1.value, $0.key.client.name) < ($0.value, $1.key.client.name) }
-        for (key, _) in order.prefix(ClientBook.maximumPublished) {
-            guard let count = counts[key], writer.bytes.count < ClientBook.maximumPublishedBytes else { continue }
+        for (key, _) in order.prefix(ClientUsage.maximumPublished) {
+            guard let count = counts[key], writer.bytes.count < ClientUsage.maximumPublishedBytes else { continue }
             writer.write(key.client.kind)
             writer.writeString(key.client.name)
             writer.write(key.measure.rawValue)
@@ -212,9 +212,9 @@ extension ClientBook {
     mutating func absorb(from node: String, _ value: [UInt8]) {
         var found: [Key: Count] = [:]
         var reader = ByteReader(value)
-        if (try? reader.read(UInt8.self)) == ClientBook.format {
-            while !reader.isAtEnd, found.count < ClientBook.maximumPublished,
-                let (key, count) = ClientBook.next(&reader)
+        if (try? reader.read(UInt8.self)) == ClientUsage.format {
+            while !reader.isAtEnd, found.count < ClientUsage.maximumPublished,
+                let (key, count) = ClientUsage.next(&reader)
             {
                 // Skip counters of kinds that only a newer version knows.
                 if let key { found[key] = count }
@@ -241,7 +241,7 @@ extension ClientBook {
     }
 }
 
-extension ClientBook.Client {
+extension ClientUsage.Client {
     fileprivate var kind: UInt8 {
         switch self {
         case .address: 0

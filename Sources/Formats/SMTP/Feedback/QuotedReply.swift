@@ -1,5 +1,5 @@
 /// A server's reply as another system quotes it: `550-5.1.1 no such user`, `(550 5.7.1) …`.
-package struct SpokenReply: Hashable, Sendable {
+package struct QuotedReply: Hashable, Sendable {
     package var code: Int
     package var enhanced: EnhancedCode?
     package var text: [UInt8]
@@ -23,7 +23,7 @@ package struct SpokenReply: Hashable, Sendable {
     /// The first reply that follows `<` or a colon, as in `Message expired.<451 4.7.0 Try later>`; nil if there is none.
     package init?(quotedIn text: [UInt8]) {
         let starts = text.indices.filter { text[$0] == 0x3c || text[$0] == 0x3a }
-        guard let reply = starts.lazy.compactMap({ SpokenReply(text[($0 + 1)...]) }).first else { return nil }
+        guard let reply = starts.lazy.compactMap({ QuotedReply(text[($0 + 1)...]) }).first else { return nil }
         self = reply
     }
 

@@ -4,7 +4,7 @@ internal import Primitives
 internal import Routing
 
 /// When routing state is next shared, and how much of what the other nodes share has been read.
-struct RoutingShare: Sendable {
+struct RoutingExchange: Sendable {
     /// How far each peer's gossip has been read.
     private var heard: [ReplicaID: GossipDigest] = [:]
     private(set) var next: Instant
@@ -38,12 +38,12 @@ struct RoutingShare: Sendable {
         router.planBudgets(at: now)
     }
 
-    func publish(_ router: inout Router, _ cluster: inout ClusterNode, _ clients: inout ClientBook, _ now: Now) {
+    func publish(_ router: inout Router, _ cluster: inout ClusterNode, _ clients: inout ClientUsage, _ now: Now) {
         for (key, value) in router.monitor.publishReputation(providers: router.providers, at: now.instant) {
             cluster.describe(key, value)
         }
         for (key, value) in router.limits.publish(at: now) { cluster.describe(key, value) }
-        if let value = clients.publish(at: now.wall) { cluster.describe(ClientBook.record, value) }
+        if let value = clients.publish(at: now.wall) { cluster.describe(ClientUsage.record, value) }
         for (key, value) in router.monitor.publishFailures(at: now.instant) { cluster.describe(key, value) }
     }
 

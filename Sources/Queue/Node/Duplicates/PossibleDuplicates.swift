@@ -1,7 +1,7 @@
 internal import Primitives
 
 /// The possible duplicates that have no `uncertain` frame yet.
-struct Suspects: Sendable {
+struct PossibleDuplicates: Sendable {
     /// The gossip key under which a replica names twins to their journals' owners.
     static let gossipKey = "twins"
     private static let limit = 1000
@@ -15,14 +15,14 @@ struct Suspects: Sendable {
     private var nextReview = Instant(nanoseconds: .min)
 
     mutating func add(twin id: MessageID, in journal: JournalID) {
-        if twins.count < Suspects.limit { twins[id] = journal }
+        if twins.count < PossibleDuplicates.limit { twins[id] = journal }
     }
 
     mutating func remove(twin id: MessageID) { twins[id] = nil }
     mutating func removeTwins(in journal: JournalID) { twins = twins.filter { $0.value != journal } }
 
     mutating func add(abandoned id: MessageID) {
-        if abandoned.count >= Suspects.limit { abandoned = [] }
+        if abandoned.count >= PossibleDuplicates.limit { abandoned = [] }
         abandoned.insert(id)
     }
 

@@ -5,7 +5,7 @@ package import Primitives
 ///
 /// The order is only an optimisation: competing claimants delay a takeover, but are safe. Each node therefore computes
 /// it on its own, from the nodes that its gossip shows as alive.
-package enum WhoClaims {
+package enum ClaimOrder {
     /// Ranks the candidates by rendezvous hash. A dead owner's journals thus spread evenly, and all nodes agree on the
     /// order without communicating.
     package static func order(_ candidates: some Sequence<ReplicaID>, for journal: JournalID) -> [ReplicaID] {

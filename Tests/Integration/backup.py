@@ -110,7 +110,7 @@ def snapshot(node):
         "audit": [
             entry
             for entry in query(node, "audit", "--limit", "10000")["entries"]
-            if not entry["action"].startswith(("backup", "restore"))
+            if not entry["action"].startswith(("backup", "restore", "queue view"))
         ],
     }
 
@@ -178,7 +178,7 @@ def lost_cluster():
         x.kill()
         until(lambda: [message["state"] for message in queue(z)] == ["held"] * 3, "all mail is held", PATIENCE)
         check_same(z, expected)
-        actions = [entry["action"] for entry in query(z, "audit")["entries"]]
+        actions = [entry["action"] for entry in query(z, "audit")["entries"] if entry["action"] != "queue view"]
         equal(actions[:5], ["restore finished", "restore"] * 2 + ["backup"], "audited actions")
         equal(receiver.mail, [], "mail before the release")
 

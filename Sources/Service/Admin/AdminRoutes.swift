@@ -64,10 +64,8 @@ extension AdminAPI {
             try await $0.queue($1).summary(.init(query: $2), by: $2[.by] ?? "to")
         },
         .bind(Endpoints.message) { try await $0.queue($1).message($1.parameter) },
-        .bindRaw(Endpoints.messageContent) { api, request, _ in
-            HTTPResponse(contentType: "message/rfc822", body: try await api.queue(request).content(request.parameter))
-        },
-        .bind(Endpoints.storedMessage) { try await $0.services.storedMessage($1.parameter, isLocal: $0.isLocal($1)) },
+        .bindRaw(Endpoints.messageContent) { api, request, _ in try await api.messageContent(request) },
+        .bind(Endpoints.storedMessage) { try await $0.storedMessage($1) },
         .bind(Endpoints.trace) { try await $0.trace($1.parameter, $1) },
         .bind(Endpoints.dialogue) { try await $0.queue($1).dialogue($0.identify($1.parameter, $1).id) },
         .bind(Endpoints.queueAction) { try await $0.act($1, $2) },
@@ -162,7 +160,7 @@ extension AdminAPI {
 
     private static let backup: Routes = [
         .bind(Endpoints.beginBackup) { try await $0.backups($1).beginBackup($2) },
-        .bindRaw(Endpoints.backupPart) { try await $0.backups($1).page($1.parameter, $2) },
+        .bindRaw(Endpoints.backupPart) { try await $0.backupPage($1, $2) },
         .bind(Endpoints.beginRestore) { try await $0.backups($1).beginRestore($2) },
         .bind(Endpoints.restorePart) { try await $0.backups($1).restore($2) },
         .bind(Endpoints.finishRestore) {

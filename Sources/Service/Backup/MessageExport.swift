@@ -1,3 +1,4 @@
+internal import Journal
 package import NodeServices
 internal import Primitives
 package import Submission
@@ -17,6 +18,11 @@ extension NodeServices {
         throw ServiceError(
             "no node can read the message \(id)\(PeerAnswers.errorSuffix(silent: peers.silent))", .notFound)
     }
+}
+
+extension BackupMessage {
+    /// Whether the labels have filled a template, which makes them content.
+    package var hasTemplateData: Bool { StoredField.templated.occurs(in: StoredField.imported(fields ?? [])) }
 }
 
 extension ImportedMessage {

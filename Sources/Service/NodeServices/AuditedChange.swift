@@ -32,7 +32,7 @@ package struct AuditedChange: Sendable {
 
 extension NodeServices {
     /// Records a change after it was made, on a majority of the nodes if possible.
-    package func audit(_ change: AuditedChange, by caller: Caller) async {
+    package func audit(_ change: AuditedChange, by caller: Caller, waitsForMajority: Bool = true) async {
         Ensure.current?.markChanged()
         guard let from = caller.origin else { return }
         let now = await state.time()
@@ -46,9 +46,9 @@ extension NodeServices {
         // A stalled disk must not block commands. On timeout, the local write finishes later and peers get the entry directly.
         let isConfirmed = Flag()
         await TaskPool.wait(atMost: .seconds(5)) { [audit] in
-            if await audit.add([entry], lists) == nil, await audit.confirm(within: PeerTimeout.quickQuery) {
-                isConfirmed.set()
-            }
+            guard await audit.add([entry], lists) == nil else { return }
+            if waitsForMajority, await !audit.confirm(within: PeerTimeout.quickQuery) { return }
+            isConfirmed.set()
         }
         if !isConfirmed.isSet { await sendToPeers(entry, lists) }
     }

@@ -150,8 +150,7 @@ package struct QueueService: Sendable {
     }
 
     /// Reads the whole message into memory. `smtp.maximumMessageSize` bounds its size.
-    package func content(_ prefix: String) async throws(ServiceError) -> [UInt8] {
-        let message = try await self.message(prefix)
+    package func content(of message: MessageAnswer) async throws(ServiceError) -> [UInt8] {
         let me = await services.state.facts().name
         if message.owner == nil || message.owner == me || reach == .local, let id = ULID(text: message.id),
             let found = await services.queue.message(MessageID(id)),

@@ -35,6 +35,8 @@ extension AdminAPI {
         }
         if all.labelsAreContent == true, !isPeer, !mayOperate(request) {
             all.labels = all.labels?.map { ($0.split(atFirst: "=")?.before ?? "") + "=(hidden)" }
+        } else if all.labelsAreContent == true {
+            await auditView(of: [all.id], as: "template data", request)
         }
         all.message = message
         all.silent = silent

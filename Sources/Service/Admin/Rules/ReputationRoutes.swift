@@ -110,7 +110,9 @@ extension AdminAPI {
                 isComplete = false
             }
             for sample in result.samples where isDryRun && answer.samples.count < 6 {
-                let subject = (try? await queue.content(sample.id)).map(DecodedText.subject) ?? "(cannot be read)"
+                let content = try? await queue.content(of: queue.message(sample.id))
+                if content != nil { await auditView(of: [sample.id], as: "subject", request) }
+                let subject = content.map(DecodedText.subject) ?? "(cannot be read)"
                 answer.samples.append(
                     "\(sample.id)  \(sample.sender) to \(sample.matchedRecipients?.first ?? ""): \(subject)")
             }

@@ -1,0 +1,45 @@
+internal import Backup
+internal import HTTP
+internal import NodeServices
+internal import Primitives
+internal import QueueControl
+
+/// The routes that reveal the content of mail. The node that the user asked writes the audit entry before it responds.
+extension AdminAPI {
+    func messageContent(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
+        let message = try await queue(request).message(request.parameter)
+        let content = try await queue(request).content(of: message)
+        await auditView(of: [message.id], request)
+        return HTTPResponse(contentType: "message/rfc822", body: content)
+    }
+
+    func storedMessage(_ request: RoutedRequest) async throws(ServiceError) -> BackupMessage {
+        let message = try await services.storedMessage(request.parameter, isLocal: isLocal(request))
+        if message.hasTemplateData { await auditView(of: [message.id], as: "template data", request) }
+        return message
+    }
+
+    func backupPage(_ request: RoutedRequest, _ query: Query<BackupParameter>) async throws -> HTTPResponse {
+        struct Page: Decodable {
+            struct Message: Decodable { let id: String }
+            let messages: [Message]
+        }
+        let response = try await backups(request).page(request.parameter, query)
+        if request.parameter == "messages", !isPeer, let page: Page = response.decode() {
+            await auditView(of: page.messages.map(\.id), as: "backup", request)
+        }
+        return response
+    }
+
+    /// - Parameter form: The form in which the content was revealed, if not as the message itself.
+    func auditView(of ids: [String], as form: String? = nil, _ request: RoutedRequest) async {
+        guard !ids.isEmpty else { return }
+        var view = AuditedChange(listing: ids)
+        if let form { view.subject += " (\(form))" }
+        if ids.count > AuditedChange.shownNames { view.messages = ids }
+        let viewer = Caller(
+            name: request.by, reason: request.reason, origin: caller(request).origin, action: "queue view")
+        // An export must stay fast in a cluster that has lost its majority.
+        await services.audit(view, by: viewer, waitsForMajority: false)
+    }
+}

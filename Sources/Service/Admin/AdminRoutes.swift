@@ -136,6 +136,9 @@ extension AdminAPI {
 
     private static let events: Routes = [
         .bind(Endpoints.webhooks) { try await $0.webhooks($1).all() },
+        .bind(Endpoints.webhookRequests) {
+            try await $0.webhooks($1).recentRequests($1.parameter, reach: $0.reach($1))
+        },
         .bind(Endpoints.addWebhook) { try await $0.webhooks($1).add($2) },
         .bind(Endpoints.removeWebhook) { try await $0.webhooks($1).remove($1.parameter) },
         .bind(Endpoints.testWebhook) { try await $0.webhooks($1).test($1.parameter, $2) },

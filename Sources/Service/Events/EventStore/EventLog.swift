@@ -34,6 +34,7 @@ package final class EventLog: Sendable {
 
     package let store: Store
     package let index: EventIndex
+    package let recentRequests = RecentRequests()
     let erasures: Erasures
     let quarantine: QuarantinedItems
     private let state = Mutex(State())
@@ -46,7 +47,10 @@ package final class EventLog: Sendable {
 
     package var webhooks: [Webhook] {
         get { state.withLock { $0.webhooks } }
-        set { state.withLock { $0.webhooks = newValue } }
+        set {
+            state.withLock { $0.webhooks = newValue }
+            recentRequests.keep(only: newValue)
+        }
     }
 
     // MARK: Writing

@@ -16,16 +16,22 @@ package struct WebhookClient: Sendable {
 
     private let webhook: Webhook
     private let pool: HTTPPool
+    private let recent: RecentRequests?
 
-    package init(_ webhook: Webhook) {
+    package init(_ webhook: Webhook, recordingIn recent: RecentRequests? = nil) {
+        self.recent = recent
         self.webhook = webhook
         pool = HTTPPool(timeout: .seconds(15)) { webhook.allowsPrivate || $0.isPublic }
     }
 
     package func stop() { pool.stop() }
 
-    package func post(_ events: [MailEvent]) async -> Outcome {
-        await post(WebhookRequest(events, for: webhook, at: Clock.wall()))
+    package func post(_ events: [MailEvent], isTest: Bool = false) async -> Outcome {
+        let (now, began) = (Clock.wall(), Clock.instant())
+        let outcome = await post(WebhookRequest(events, for: webhook, at: now))
+        let request = RecentRequests.Request(events, outcome, at: now, took: Clock.instant() - began, isTest: isTest)
+        recent?.add(request, toWebhook: webhook.id)
+        return outcome
     }
 
     package func post(_ request: WebhookRequest) async -> Outcome {

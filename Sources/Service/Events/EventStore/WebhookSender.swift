@@ -50,7 +50,7 @@ package final class WebhookSender: Sendable {
             let earliest = Clock.instant() + WebhookSender.interval
             do throws(DatabaseError) {
                 if Clock.instant() >= pausedUntil, var round = try await nextRound() {
-                    let sender = client ?? WebhookClient(webhook)
+                    let sender = client ?? WebhookClient(webhook, recordingIn: log.recentRequests)
                     client = sender
                     await round.send(through: sender)
                     guard !Task.isCancelled else { return }

@@ -101,9 +101,9 @@ package struct WebhookService: Service {
             throw ServiceError(
                 "event: \(webhook.name) gets only \(samples.map(\.kind.rawValue).joined(separator: ", "))")
         }
-        let client = WebhookClient(webhook)
+        let client = WebhookClient(webhook, recordingIn: try await services.withEvents { $0.log.recentRequests })
         defer { client.stop() }
-        let outcome = await client.post([event])
+        let outcome = await client.post([event], isTest: true)
         await audit(.init(webhook.name))
         return switch outcome {
         case .delivered: DoneAnswer(text: "\(webhook.name) accepted a sample event: \(wanted)")
@@ -125,7 +125,7 @@ package struct WebhookService: Service {
         return DoneAnswer(text: "\(count) events will be sent to \(webhook.name) again")
     }
 
-    private func webhook(named name: String) async throws(ServiceError) -> Webhook {
+    func webhook(named name: String) async throws(ServiceError) -> Webhook {
         guard let webhook = try await services.withEvents({ $0.log.webhooks }).first(where: { $0.name == name }) else {
             throw ServiceError("no webhook is named \(name); see baton webhook list", .notFound)
         }

@@ -33,6 +33,7 @@ extension AdminAPI {
         .bind(Endpoints.clusterEvents) { try await $0.events($1, $2) },
         .bind(Endpoints.examination) { await $0.examination($1) },
         .bind(Endpoints.sending) { try await $0.sending($1, $2) },
+        .bind(Endpoints.listeners) { await $0.listeners($1) },
         .bind(Endpoints.salvagePlan) { await $0.salvagePlan($1) },
         .bind(Endpoints.drainCheck) { try await $0.drainCheck($1.parameter, $1) },
         .bind(Endpoints.drainNode) { try await $0.drain($1.parameter, $1, $2) },
@@ -70,6 +71,7 @@ extension AdminAPI {
         .bind(Endpoints.dialogue) { try await $0.queue($1).dialogue($0.identify($1.parameter, $1).id) },
         .bind(Endpoints.queueAction) { try await $0.act($1, $2) },
         .bind(Endpoints.queueActionAlias) { try await $0.act($1, $2) },
+        .bind(Endpoints.sendTestMessage) { try await $0.sendTestMessage($1, $2) },
         .bind(Endpoints.importMessage) { try await $0.importMessage($1, $2) },
     ]
 
@@ -118,6 +120,7 @@ extension AdminAPI {
         .bind(Endpoints.rotateUser) { try await $0.credentials($1).rotateUser($2) },
         .bind(Endpoints.removeUser) { try await $0.credentials($1).removeUser($2) },
         .bind(Endpoints.domains) { await $0.credentials($1).domains(checkedBy: $0.features.domains) },
+        .bind(Endpoints.checkDomain) { try await $0.checkDomain($1) },
         .bind(Endpoints.addDomain) { try await $0.credentials($1).addDomain($2) },
         .bind(Endpoints.rotateDomain) { try await $0.credentials($1).rotateDomain($1.parameter, $2) },
         .bind(Endpoints.activateDomain) { try await $0.credentials($1).activateDomain($1.parameter) },

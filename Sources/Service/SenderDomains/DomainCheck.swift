@@ -33,8 +33,11 @@ package struct DomainCheck {
         await checkAuthentication()
         await checkExchanges()
         await checkTransport()
-        return DomainAnswer(domain: domain, lines: lines, silent: sending.silent)
+        return answer
     }
+
+    /// The findings so far.
+    package var answer: DomainAnswer { DomainAnswer(domain: domain, lines: lines, silent: sending.silent) }
 
     /// Checks DKIM, SPF and DMARC, which decide whether the domain's own mail is accepted.
     package mutating func checkAuthentication() async {

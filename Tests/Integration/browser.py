@@ -1,6 +1,7 @@
 """Headless Chromium for the tests, and helpers that wait for a page that keeps changing."""
 
 import csv
+import io
 import os
 import pwd
 import shutil
@@ -25,7 +26,8 @@ def isolate():
     if "BATON_ISOLATED" in os.environ or subprocess.run(["unshare", "--net", "true"], capture_output=True).returncode:
         return
     os.environ["BATON_ISOLATED"] = "1"
-    os.execvp("unshare", ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *sys.argv])
+    again = [sys.executable, *sys.argv]
+    os.execvp("unshare", ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh", *again])
 
 
 class Browser(webdriver.Remote):
@@ -51,6 +53,7 @@ class Browser(webdriver.Remote):
         connection = ChromiumRemoteConnection(f"http://127.0.0.1:{port}", "goog", "chrome", ignore_proxy=True)
         super().__init__(connection, options=options)
         self.devtools("Browser.setDownloadBehavior", behavior="allow", downloadPath=str(self.home))
+        self.devtools("Emulation.setTimezoneOverride", timezoneId="UTC")
         self.emulate()
 
     def devtools(self, method, **parameters):
@@ -109,11 +112,13 @@ class Browser(webdriver.Remote):
     def press(self, *keys):
         self.switch_to.active_element.send_keys(*keys)
 
-    def downloaded_csv(self, name):
+    def downloaded(self, name):
         path = self.home / name
         # The browser may reserve the name with an empty file, which the download then replaces.
         until(lambda: path.exists() and path.stat().st_size, f"{name} is downloaded")
-        with path.open(newline="", encoding="utf-8-sig") as file:
-            rows = list(csv.DictReader(file))
+        content = path.read_bytes()
         path.unlink()
-        return rows
+        return content
+
+    def downloaded_csv(self, name):
+        return list(csv.DictReader(io.StringIO(self.downloaded(name).decode("utf-8-sig"), newline="")))

@@ -5,13 +5,18 @@ The tests share the cluster and the browser, because starting them takes long. I
 screenshots are saved there, among them every page in light and dark colours and at the width of a phone.
 """
 
+import base64
 import functools
 import json
 import os
 import signal
+import subprocess
 from datetime import UTC, datetime, timedelta
+from unittest import mock
 from urllib.parse import urlencode
 
+import dashboard_mail
+import quarantine
 import resending
 from browser import isolate
 from dashboard_support import ANN, BLOCK, BUSY, FORMULA, GONE, MARKUP, QUOTED, REPLIES, TOKENS, Dashboard
@@ -20,12 +25,15 @@ from selenium.common.exceptions import WebDriverException
 from selenium.webdriver import Keys
 from selenium.webdriver.common.by import By
 from stage import Failed
-from support import Stage, check, equal, free_port, main, until, write_file
+from support import Stage, Upstream, check, command, equal, free_port, main, until, write_file
+from tiers import declare
 
 NEEDS = "browser knot"
 SHARES_FIXTURE = True
-PAGES = ("overview", "mail", "queue", "report", "broadcasts", "router", "cluster", "suppressions", "users", "domains",
-         "webhooks", "changes")
+PAGES = ("overview", "mail", "queue", "report", "broadcasts", "router", "cluster", "suppressions", "connect", "users",
+         "domains", "webhooks", "alerts", "changes")
+# The browser logs each request and script that it blocks in a preview.
+BLOCKED = ["Content Security Policy", "Blocked script execution"]
 
 shared = functools.cache(lambda: Dashboard(shared_stage))
 
@@ -74,8 +82,10 @@ def overview(page):
     """the charts are filled from the history when the page opens, and can be read with the keyboard"""
     page.open("overview")
     figures = page.values(".figures")
-    equal([figures[name] for name in ("Accepted", "Delivered", "Delivery rate", "Bounce rate", "Messages")],
-          ["4", "2", "66.7%", "33.3%", "1"], "figures")
+    equal([figures[name] for name in ("Accepted", "Delivered", "Delivery rate", "Bounce rate")],
+          ["4", "2", "66.7%", "33.3%"], "figures")
+    equal([page.column("queued", "State"), page.column("queued", "Count"), page.texts(".warn:has(#queued) strong")],
+          [["deferred"], ["1"], ["1 message"]], "where the flow stops")
     equal(page.column("nodes", "State") + page.column("upstreams", "State"), ["serving"] * 3 + ["up"] * 2, "states")
     for period, interval, count in ("Hour", "minute", 61), ("Month", "day", 31), ("Day", "hour", 25):
         page.click(".tabs a", period)
@@ -89,6 +99,33 @@ def overview(page):
     page.find_element(By.TAG_NAME, "svg").send_keys(Keys.HOME, Keys.RIGHT)
     hour = rows[1]["hour"].replace("T", " ").replace("Z", " UTC")
     equal(page.texts(".legend span")[:2], [hour, "delivered 0"], "the selected interval")
+    for table, text in ("queued", "deferred"), ("destinations", "example.org"):
+        page.open("overview")
+        page.click(f"#{table} a", text)
+        page.expect(lambda: page.column("messages", "To") + page.column("messages", "State"), [BUSY, "deferred"], text)
+
+
+@browser_test
+def time_zones(page):
+    """times are in the browser's zone, and in UTC on request"""
+    accepted = datetime.fromisoformat(page.api(f"mail?to={ANN}")["mail"][0]["accepted"])
+    page.devtools("Emulation.setTimezoneOverride", timezoneId="Asia/Kathmandu")
+    try:
+        page.open("overview?since=1d")
+        labels = page.execute_script("return [...document.querySelectorAll('svg text.time')].map(e => e.textContent)")
+        equal({label[-2:] for label in labels if ":" in label}, {"45"}, "the minutes at which the hours begin")
+        sentence = page.execute_async_script(
+            "import('./format.js').then(format => arguments[2](format.localizeTimes(arguments[0], arguments[1])))",
+            "10:00:30Z, 2027-03-01T23:00Z, 99:99Z", accepted.isoformat())
+        equal(sentence, "15:45:30 GMT+5:45, 2027-03-02 04:45:00 GMT+5:45, 99:99Z", "times in a sentence")
+        page.open(f"mail?to={ANN}")
+        for zone, offset in ("GMT+5:45", 345), ("UTC", 0):
+            expected = f"{accepted + timedelta(minutes=offset):%Y-%m-%d %H:%M:%S}"
+            page.expect(lambda: page.column("results", "Time"), [expected], zone)
+            page.expect_text("#updated", zone)
+            page.click("#utc")
+    finally:
+        page.devtools("Emulation.setTimezoneOverride", timezoneId="UTC")
 
 
 @browser_test
@@ -97,7 +134,7 @@ def reports(page):
     page.open("report")
     page.click(".tabs a", "domain")
     page.expect(lambda: page.column("totals", "Domain"), ["example.net", "example.org"], "the groups")
-    equal([page.column("totals", title) for title in ("Accepted", "Delivered", "Bounced", "Cancelled", "Waiting")],
+    equal([page.column("totals", title) for title in ("Accepted", "Delivered", "Bounced", "Cancelled", "Queued")],
           [["3", "1"], ["2", "0"], ["1", "0"], ["0", "0"], ["0", "1"]], "totals")
     equal(page.column("rates", "Delivery"), ["66.7%", "–"], "delivery rates")
     equal([MARKUP in reply for reply in page.column("causes", "Last reply")], [True, True], "causes")
@@ -136,6 +173,16 @@ def search(page):
     page.open("mail")
     equal(page.column("results", "To"), [QUOTED, BUSY, GONE, ANN], "all mail")
     equal(page.column("results", "Subject"), [MARKUP, "Reminder", FORMULA, "Invoice"], "subjects")
+    heights = page.execute_script("return [...document.querySelectorAll('#results tr')].map(e => e.offsetHeight)")
+    check(max(heights) < 42, f"a result takes more than one line: {heights}")
+    equal(page.texts("form label"), ["Address, part of one, or any ID"], "the visible fields")
+    for text, found in ("usy@exam", BUSY), (page.ids[ANN], ANN), (GONE, GONE):
+        page.type("[name=text]", text + "\n")
+        page.expect(lambda: page.column("results", "To"), [found], f"a search for {text}")
+    page.open("mail")
+    page.click("#more-filters summary")
+    page.expect(lambda: page.texts("[name=upstream]"), ["any\nup1\nup2"], "the upstreams to choose from")
+    page.inspect_layouts("mail-filters")
     page.type("[name=since]", "whenever\n")
     page.expect_text(".banner.bad", "whenever")
     equal(page.switch_to.active_element.get_attribute("name"), "since", "the focus after a search")
@@ -261,6 +308,9 @@ def router(page):
     page.act("Disable up1", reason=MARKUP)
     page.expect(lambda: page.column("upstreams", "State"), ["disabled", "up"], "the upstreams")
     page.open("overview")
+    page.click(".problem a", "Upstreams")
+    page.expect_text("h1", "Router")
+    page.open("overview")
     page.click(".problem .action", "Enable up1")
     page.confirm()
     page.expect(lambda: page.column("upstreams", "State"), ["up", "up"], "the upstreams after fixing the problem")
@@ -357,6 +407,9 @@ def sender(page):
     page.click("#keys a", name)
     page.expect(lambda: page.column("refused", "From"), ["app@example.org"], "the refusals")
     page.expect(lambda: page.values(".figures").get("Accepted"), "1", "the usage")
+    for limit, shown in ("50", "50 messages"), ("", "none"):
+        page.act(f"Edit key {name}", messagesPerHour=limit)
+        page.expect(lambda: page.values(".properties").get("Hourly limit"), shown, "the edited limit")
     page.act(f"Rotate key {name}")
     new = shown_secret(page, "Secret")
     page.expect(lambda: page.column("key-secrets", "Secret"), ["current", "old"], "the secrets")
@@ -369,6 +422,11 @@ def sender(page):
     page.act(f"End old secrets of key {name}")
     page.expect(lambda: page.column("key-secrets", "Secret"), ["current", "expired"], "the secrets")
     check(send(new) < 300 < send(old), "only the new secret works")
+    page.open("mail?text=app@example.org")
+    equal(page.column("refused", "From"), ["app@example.org"], "refused mail in a search")
+    page.click("#more-filters summary")
+    page.click("[name=user]")
+    page.expect(lambda: page.execute_script("return document.activeElement.list.textContent"), name, "suggested users")
     page.run("key", "remove", name)
     for recipient, state in (GONE, "bounced"), (ANN, "delivered"):
         page.open(f"message/{page.ids[recipient]}")
@@ -379,6 +437,10 @@ def sender(page):
 def domains(page):
     """a new domain shows its DNS record, and whether a real name server has it"""
     page.open("domains", user="admin")
+    equal((page.texts(".domain h2"), page.texts("[data-check=dmarc] .badge")), (["example.com"], ["fail"]),
+          "a domain that sends mail without a key")
+    page.expect_text("[data-check=spf]", "has no SPF record")
+    page.expect_text("[data-check=dmarc] .copyable", "v=DMARC1; p=none")
     page.act("Add domain", name="example.com")
     record = until(lambda: page.values("dialog"), "the record is shown")
     page.inspect("domain-added")
@@ -386,9 +448,14 @@ def domains(page):
     page.expect(lambda: page.texts(".key .badge"), ["pending", "DNS record missing"], "the key before publishing")
     value = record["TXT value"]
     strings = " ".join(f'"{value[start:start + 200]}"' for start in range(0, len(value), 200))
-    page.dns.zone("example.com", f"{record['Record name'].rstrip('.')}. TXT {strings}\n")
+    policies = '@ TXT "v=spf1 +all"\n_dmarc TXT "v=DMARC1; p=none"\n'
+    page.dns.zone("example.com", f"{record['Record name'].rstrip('.')}. TXT {strings}\n{policies}")
     page.click("button", "Check DNS now")
     page.expect_text(".key .badge", "DNS record published")
+    page.expect_text("[data-check=dmarc]", "p=none (monitoring only)")
+    page.expect_text("[data-check=spf]", "authorizes every host")
+    page.inspect_layouts("domain-checked")
+    equal(page.call("domains/no-domain/check").status, 400, "checking an invalid name")
 
     page.act("Add domain", name="shop.example.com")
     page.expect_text("#dialog-title", "Created a key")
@@ -413,6 +480,7 @@ def held_sender(page):
         page.open("overview")
         page.click(".action", label)
         page.expect_text("dialog li", MARKUP)
+        check(page.api("audit?by=olga")["entries"][0]["subject"].endswith("(subject)"), "the view is not audited")
         page.inspect("held-sender")
         page.confirm()
         page.expect_text("#notice.good", result)
@@ -454,6 +522,17 @@ def webhooks(page):
     page.expect(lambda: page.values(".webhook").get("Events"), "delivered, bounced", "the webhook")
     page.act("Test crm")
     page.expect_text("#notice.good", "crm accepted a sample event")
+    endpoint.respond = lambda _: 500
+    command(page.cluster.nodes[2], "webhook", "test", "crm")
+    endpoint.respond = lambda _: 200
+    page.send("hook@example.net")
+    until(lambda: any("message" in one for one in page.api("webhooks/crm/requests")["requests"]), "an event is posted")
+    page.open("webhooks", user="admin")
+    rows = list(zip(*(page.column("requests-crm", title) for title in ("Events", "Result", "Node")), strict=True))
+    equal([row[1:] for row in rows if row[0] == "delivered (test)"], [("HTTP status 500", "c"), ("accepted", "a")],
+          "the requests of several nodes")
+    page.expect_text("#requests-crm a", "delivered")
+    page.inspect_layouts("webhook-requests")
     page.act("Replay crm", since="1h")
     page.expect_text("#notice.good", "will be sent to crm again")
     page.act("Remove crm")
@@ -477,8 +556,17 @@ def broadcasts(page):
     """a broadcast shows its progress and report, and can be paused and cancelled; a segment can be previewed"""
     schedule_broadcast(page)
     page.run("template", "add", "sale", "--subject", "Sale", "--text", write_file(page.stage, "sale", "Sale"))
-    page.run("broadcast", "send", "--list", "news", "--template", "sale", "--at", "2d", "--yes")
     page.open("broadcasts")
+    page.click(".action", "New broadcast")
+    page.click("dialog option", "sale")
+    start = f"{datetime.now(UTC) + timedelta(2):%Y-%m-%d %H:%M}"
+    page.execute_script("document.querySelector('dialog [name=start]').value = arguments[0]", start)
+    page.confirm(**{"from": "news@example.com"})
+    page.expect_text("#dialog-title", "Send sale to 2 contacts of news?")
+    equal(len(page.api("broadcasts")["broadcasts"]), 1, "broadcasts before the confirmation")
+    equal(page.values("dialog")["Start"], f"{start}:00", "the start")
+    page.inspect("broadcast-review")
+    page.confirm(reason="a test")
     equal((page.column("lists", "Contacts"), page.column("templates", "Name")), (["2"], ["issue", "sale"]), "tables")
     for verb, state in ("Pause", "paused"), ("Resume", "scheduled"), ("Cancel", "cancelled"):
         page.act(f"{verb} sale to news", reason="a test")
@@ -496,6 +584,222 @@ def broadcasts(page):
     page.expect_text(".banner.bad", "has the attribute contry")
     page.open("list?name=news&key=letters", "rita")
     equal((page.texts("#sample"), page.texts(".banner.bad")), ([], []), "contacts and errors for a reader")
+
+
+def check_preview_is_inert(page, tripwire):
+    equal(page.preview("[mail.querySelector('h1').innerText, getComputedStyle(mail.querySelector('h1')).color,"
+                       " getComputedStyle(mail.querySelector('p')).fontSize, mail.getElementById('link').title]"),
+          ["Привет", "rgb(1, 2, 3)", "20px", f"{tripwire.url}/link"], "the text, the styles and a link's address")
+    page.preview("mail.querySelectorAll('a').forEach(link => link.click())")
+    check("In a form" in page.preview("mail.body.innerText"), "the preview lacks a form's text")
+    # The frame must be safe even if a script or an image gets past the filter.
+    page.execute_async_script(
+        "const [url, done] = arguments, mail = frames[0].document;"
+        "mail.head.append(Object.assign(mail.createElement('script'), {text: 'top.hasRun = 1'}));"
+        "Object.assign(mail.createElement('img'), {src: url}).decode().catch(() => done())", tripwire.url)
+    page.get_log("browser")
+    equal((page.execute_script("return window.hasRun"), tripwire.connections), (None, 0), "scripts and connections")
+
+
+@browser_test
+def content(page):
+    """an operator sees a queued message's content, which is audited; its preview runs and loads nothing"""
+    def views():
+        entries = page.api(f"audit?text={message}")["entries"]
+        return [(entry["by"], entry["subject"]) for entry in entries if entry["action"] == "queue view"]
+
+    tripwire = dashboard_mail.Tripwire(page.stage)
+    sent = dashboard_mail.hostile_message(tripwire.html)
+    message = page.queue(sent, "hostile@example.net")
+    page.open(f"message/{message}", "rita")
+    equal((page.texts("#content"), page.call(f"queue/{message}/raw", user="rita").status), ([], 403), "a reader")
+    page.open(f"message/{message}")
+    equal(views(), [], "views before the content is shown")
+    page.click("button", "Show content")
+    page.expect(lambda: page.preview("mail.getElementById('logo').naturalWidth"), 1, "the attached image")
+    equal((page.values("#content")["Subject"], views()), (dashboard_mail.SUBJECT, [("olga", message)]), "the view")
+    page.inspect_layouts("content", BLOCKED)
+    check_preview_is_inert(page, tripwire)
+    for view, text in ("Text", f"Grüße für 5 € {MARKUP}"), ("HTML source", "<script>"), ("Headers", "Received: from"):
+        page.click(".viewer button", view)
+        page.expect_text(".viewer pre", text)
+    page.inspect_layouts("headers", BLOCKED)
+    equal(page.column("attachments", "Attachment"), ["logo.gif", "invoice.pdf", f"{'Prüfung ' * 9}{MARKUP}.html"],
+          "the attachments")
+    page.click("button", "Download invoice.pdf")
+    equal(page.downloaded("invoice.pdf"), dashboard_mail.ALL_BYTES, "the attachment")
+    page.click("button", "Download message")
+    check(page.downloaded(f"{message}.eml").endswith(sent), "the download differs from the message")
+
+    page.run("queue", "show", message[:20].lower(), "--raw")
+    page.api(f"backup/messages?node=b&ids={message}")
+    equal(views(), [("admin", f"{message} (backup)"), ("admin", message), ("olga", message)], "other ways to view it")
+    page.run("queue", "cancel", message)
+    equal(tripwire.connections, 0, "connections")
+    # Without the dashboard, the same HTML does reach the server.
+    site = Endpoint(page.stage)
+    site.page, page.user = tripwire.html.encode(), None
+    page.execute_script("location = arguments[0]", site.url)
+    until(lambda: tripwire.connections, "the unprotected page connects")
+
+
+@browser_test
+def awkward_content(page):
+    """charsets, damaged encodings and malformed multiparts are decoded as far as possible"""
+    page.open("changes")
+    parsed = page.execute_async_script(
+        "const [messages, done] = arguments;"
+        "Promise.all([import('./content/mime.js'), import('./content/encodings.js')]).then(([mime, encodings]) =>"
+        "  done(messages.map(encodings.toBytes).map(mime.parseMessage).map(({root, text, attachments}) =>"
+        "    [encodings.decodeField(root.field('subject')), text, attachments.length])))",
+        [message for message, _ in dashboard_mail.AWKWARD])
+    for found, (message, expected) in zip(parsed, dashboard_mail.AWKWARD, strict=True):
+        equal(found, expected, repr(message[:80]))
+
+
+@declare("all", needs="optimised")
+@browser_test
+def large_content(page):
+    """a message of 30 MB on another node is shown in part, and downloaded whole"""
+    sent = dashboard_mail.large_message()
+    message = page.queue(sent, "large@example.net")
+    page.open(f"message/{message}")
+    page.click("button", "Show content")
+    equal(page.preview("mail.body.innerText.trim()"), "The top", "the preview")
+    equal(page.column("attachments", "Size"), ["20 MiB"], "the attachment")
+    for view in "Preview", "Text":
+        page.click(".viewer button", view)
+        page.expect_text(".viewer .banner", "only the beginning")
+    page.click("button", "Download message")
+    check(page.downloaded(f"{message}.eml").endswith(sent.partition(b"\r\n\r\n")[2]), "the download differs")
+    page.run("queue", "cancel", message)
+
+
+@browser_test
+def template_preview(page):
+    """a template is rendered with the user's data, in a preview that runs and loads nothing"""
+    tripwire = dashboard_mail.Tripwire(page.stage)
+    html = write_file(page.stage, "welcome", tripwire.html)
+    page.run("template", "add", "welcome", "--subject", "Hello {{name}}", "--html", html)
+    page.open("broadcasts")
+    page.click("#templates a", "welcome")
+    page.expect_text("#rendered .banner", "no value for: name")
+    for data, selector, text in ("{", ".bad", "data"), (json.dumps({"name": MARKUP}), "dd", f"Hello {MARKUP}"):
+        page.type("[name=data]", data)
+        page.click("button", "Update preview")
+        page.expect_text(f"#rendered {selector}", text)
+    check_preview_is_inert(page, tripwire)
+    page.inspect_layouts("template", BLOCKED)
+    page.run("template", "remove", "welcome")
+
+
+@browser_test
+def template_data(page):
+    """labels that have filled a template are content, so viewing them is audited"""
+    page.run("template", "add", "code", "--subject", "Code", "--text", write_file(page.stage, "code", "{{code}}"))
+    key = json.loads(page.call("keys", {"name": "codes", "senders": ["example.com"]}).body)["key"]
+    form = urlencode({"from": "app@example.com", "to": "slow@codes.example", "template": "code", "v:code": "4711"})
+    headers = {"Authorization": f"Basic {base64.b64encode(f'api:{key}'.encode()).decode()}",
+               "Content-Type": "application/x-www-form-urlencoded"}
+    equal(request(page.api_port, "POST", "/v3/example.com/messages", form, headers).status, 200, "the request")
+    message = until(lambda: page.api("queue?user=codes")["messages"], "the message is listed")[0]["id"]
+    equal([b"code=4711" in page.call(f"trace/{message}", user=user).body for user in ("rita", "olga")], [False, True],
+          "who sees the data")
+    page.api(f"queue/{message}/stored")
+    equal([(entry["by"], entry["subject"]) for entry in page.api(f"audit?text={message}")["entries"]],
+          [(user, f"{message} (template data)") for user in ("admin", "olga")], "the audit log")
+    page.run("queue", "cancel", message)
+    page.run("key", "remove", "codes")
+
+
+@browser_test
+def connect(page):
+    """the examples work as shown, and a test message arrives"""
+    def arrived(recipient):
+        return [mail for upstream in page.upstreams for mail in upstream.mail if mail.recipients == [recipient]]
+
+    key = json.loads(page.call("keys", {"name": "example", "senders": ["example.com"]}).body)["key"]
+    page.open("connect")
+    equal(page.column("smtp", "Port"), [str(node.port) for node in page.cluster.nodes], "the ports")
+    environment = {"PATH": os.environ["PATH"], "API_KEY": key}
+    for example in page.texts("#smtp-example, #api-example"):
+        subprocess.run(["sh", "-c", example], env=environment, check=True, capture_output=True)
+    page.expect(lambda: len(arrived("you@example.net")), 2, "the examples' messages")
+    page.run("key", "remove", "example")
+    page.inspect_layouts("connect")
+
+    test = {"from": "app@example.com", "to": "test@example.net"}
+    equal(page.call("mail/test", test, "rita").status, 403, "a reader's test")
+    for wrong in None, "nobody", "a@example.net\r\nBcc: b@example.net", '"a\r\nBcc: b"@example.net':
+        equal(page.call("mail/test", test | {"to": wrong}).status, 400, f"a test to {wrong!r}")
+    page.act("Send a test message", **test)
+    (mail,) = until(lambda: arrived(test["to"]), "the test message arrives")
+    equal((mail.sender, mail.parsed()["Subject"]), (test["from"], "Test message from Baton"), "the message")
+    page.click("dialog a", "Follow its delivery")
+    page.expect(lambda: page.values(".properties").get("To"), test["to"], "the message's page")
+    equal(page.api("audit?by=olga")["entries"][0]["action"], "mail test", "the audit log")
+
+
+@declare("all")
+@browser_test
+def drained_node(page):
+    """a drained node passes a test message to another node"""
+    page.run("drain", "a")
+    try:
+        response = page.call("mail/test", {"from": "app@example.com", "to": "drained@example.net"})
+        equal(response.status, 200, response.body)
+        message = json.loads(response.body)["id"]
+        until(lambda: page.api(f"trace/{message}")["delivered"], "the message is delivered")
+        equal(len(page.api(f"audit?text={message}")["entries"]), 1, "audit entries")
+    finally:
+        page.run("resume", "a")
+
+
+@declare("all")
+@browser_test
+def alerts_and_unsubscribes(page):
+    """alert channels and unsubscribes can be added and removed"""
+    page.open("alerts", "admin")
+    page.click(".action", "Add URL")
+    page.click("dialog [name=allowPrivate]")
+    page.confirm(name="pager", url=Endpoint(page.stage).url)
+    shown_secret(page, "Verification key")
+    page.act("Test pager")
+    page.expect_text("#notice.good", "pager accepted a test")
+    page.inspect_layouts("alert-channel")
+    page.act("Remove pager")
+    page.expect_text("#channels", "There are no alert channels.")
+    page.open("suppressions", "admin")
+    page.click(".tabs a", "Unsubscribes")
+    page.act("Add an unsubscribe", address=ANN, user="shop", list=MARKUP)
+    page.expect(lambda: page.column("unsubscribes", "List"), [MARKUP], "the unsubscribes")
+    page.inspect_layouts("unsubscribes")
+    page.act("Remove")
+    page.expect_text("#unsubscribes", "None.")
+
+
+@declare("all", needs="assertions")
+@browser_test
+def quarantined_message(page):
+    """the problem of a quarantined message leads to the button that cancels it"""
+    shared_url, listen = page.url, f"127.0.0.1:{free_port()}"
+    with Stage() as stage, mock.patch.dict(os.environ, BATON_INJECT_TRAPS="1"):
+        node = stage.node([Upstream(stage).port], admin=page.node.configuration["admin"] | {"listen": listen}).start()
+        node.await_finalized(60)
+        quarantine.smtp(node, "trap-at-delivery@example.net")
+        until(lambda: node.process.poll() is not None, "the node crashes")
+        node.start()
+        try:
+            page.url, page.user = f"http://{listen}/", None
+            page.open("overview")
+            page.click(".problem a", "Quarantine")
+            page.expect(lambda: page.column("quarantine", "Kind"), ["message"], "the quarantine")
+            page.inspect_layouts("quarantine")
+            page.act("Cancel")
+            page.expect_text("#notice.good", "will not be delivered")
+        finally:
+            page.url, page.user = shared_url, None
+            page.open("overview")
 
 
 @functools.cache
@@ -518,8 +822,10 @@ def fill_every_page(page):
 def roles(page):
     """each role sees every page, and only the actions that it may take"""
     operate = {"Retry", "Hold", "Release", "Redirect", "Cancel", "Restore", "Bounce", "Disable", "Reset", "Drain",
-               "Add", "Remove", "Test", "Replay", "Pause", "Mark as fixed and use up2 again"}
-    administer = {"Add user", "Add key", "New password", "Add domain", "Sign now", "Rotate", "Add webhook"}
+               "Add", "Remove", "Test", "Replay", "Pause", "Mark as fixed and use up2 again", "New broadcast",
+               "Send a test message"}
+    administer = {"Add user", "Add key", "New password", "Add domain", "Sign now", "Rotate", "Add webhook", "Add URL",
+                  "Add mail"}
     fill_every_page(page)
     page.open(f"message/{page.ids[BUSY]}", "rita")
     equal((page.values(".properties")["To"], page.texts(".action")), (BUSY, []), "a reader's view of a message")
@@ -610,5 +916,7 @@ def outage(page):
 if __name__ == "__main__":
     isolate()
     with Stage() as shared_stage:
-        main(sign_in, overview, reports, search, message_actions, bulk_actions, router, cluster, suppressions,
-             users, sender, domains, webhooks, broadcasts, roles, layout, held_sender, silent_upstream, outage)
+        main(sign_in, overview, time_zones, reports, search, message_actions, bulk_actions, router, cluster,
+             suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
+             template_data, connect, content, awkward_content, large_content, drained_node, roles, layout, held_sender,
+             silent_upstream, quarantined_message, outage)

@@ -28,7 +28,7 @@ for (const e of visible("html, section, dialog, .table, td, dd, .figures div")) 
 const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT), range = new Range();
 while (walker.nextNode()) {
   const node = walker.currentNode;
-  if (node.parentElement.closest(".copyable")) continue;
+  if (node.parentElement.closest(".copyable, .source")) continue;
   for (const word of node.data.matchAll(/\\b[a-z0-9]{2,26}\\b/gi)) {
     range.setStart(node, word.index);
     range.setEnd(node, word.index + word[0].length);
@@ -57,7 +57,8 @@ class Dashboard(Browser):
     def __init__(self, stage):
         super().__init__(stage)
         self.stage, self.dns = stage, NameServer(stage, {"example.com": ""})
-        upstreams = [Upstream(stage, first_upstream).port, Upstream(stage, second_upstream).port]
+        self.upstreams = [Upstream(stage, first_upstream), Upstream(stage, second_upstream)]
+        upstreams = [upstream.port for upstream in self.upstreams]
         resolver = {"servers": [f"127.0.0.1:{self.dns.port}"]}
         self.cluster = stage.cluster(upstreams, history={"subjects": True}, dns=resolver)
         self.node, self.port = self.cluster.nodes[0], free_port()
@@ -85,8 +86,17 @@ class Dashboard(Browser):
         content = f"From: app@example.com\r\nSubject: {subject}\r\n\r\n{os.urandom(8).hex()}\r\n"
         submit(node or self.node, content.encode(), sender, [recipient])
 
+    def queue(self, content, recipient):
+        """Schedules a message on another node than the dashboard's, and returns its id."""
+        submit(self.cluster.nodes[1], content, to=[recipient], options=["HOLDFOR=86400"])
+        return until(lambda: self.api(f"queue?to={recipient}")["messages"], "the message is listed")[0]["id"]
+
+    def call(self, path, body=None, user="admin"):
+        headers = {"Authorization": f"Bearer {TOKENS[user]}"}
+        return request(self.port, "POST" if body else "GET", f"/api/v1/{path}", body and json.dumps(body), headers)
+
     def api(self, path):
-        response = request(self.port, "GET", f"/api/v1/{path}", headers={"Authorization": f"Bearer {TOKENS['admin']}"})
+        response = self.call(path)
         equal(response.status, 200, f"GET {path} ({response.body!r})")
         return json.loads(response.body)
 
@@ -130,10 +140,24 @@ class Dashboard(Browser):
             self.type(f"dialog [name={name}]", value)
         self.click("#confirm")
 
+    def preview(self, expression):
+        """Evaluates an expression in which `mail` is the preview's document."""
+        until(lambda: self.execute_script("return frames[0]?.document.body?.innerText.trim()"), "the preview is filled")
+        return self.execute_script(f"const mail = frames[0].document; return {expression}")
+
+    def inspect_layouts(self, name, failed_requests=()):
+        try:
+            for layout, width, scheme in ("light", 1280, "light"), ("dark", 1280, "dark"), ("phone", 360, "light"):
+                self.emulate(width, scheme)
+                self.inspect(f"{layout}-{name}", failed_requests)
+        finally:
+            self.emulate()
+
     def inspect(self, name, failed_requests=()):
         """Checks the layout, the labels and the console, where only these failures of requests are expected."""
         defects = self.execute_script(DEFECTS)
         if directory := os.environ.get("BATON_SCREENSHOTS"):
+            self.execute_script("scrollTo(0, 0)")
             width, height = self.execute_script("return [innerWidth, document.documentElement.scrollHeight]")
             clip = {"x": 0, "y": 0, "width": width, "height": height, "scale": 1}
             image = self.devtools("Page.captureScreenshot", captureBeyondViewport=True, clip=clip)["data"]

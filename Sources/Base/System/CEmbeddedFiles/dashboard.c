@@ -34,6 +34,12 @@ static const struct {
     {"/elements.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/elements.js" suffix(, 0)
     }},
+    {"/filters.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/filters.js" suffix(, 0)
+    }},
+    {"/flow.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/flow.js" suffix(, 0)
+    }},
     {"/format.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/format.js" suffix(, 0)
     }},
@@ -42,6 +48,9 @@ static const struct {
     }},
     {"/history.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/history.js" suffix(, 0)
+    }},
+    {"/icon.svg", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/icon.svg" suffix(, 0)
     }},
     {"/index.html", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/index.html" suffix(, 0)
@@ -52,14 +61,38 @@ static const struct {
     {"/patch.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/patch.js" suffix(, 0)
     }},
+    {"/preview.html", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/preview.html" suffix(, 0)
+    }},
+    {"/problems.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/problems.js" suffix(, 0)
+    }},
     {"/queue-actions.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/queue-actions.js" suffix(, 0)
+    }},
+    {"/states.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/states.js" suffix(, 0)
     }},
     {"/status.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/status.js" suffix(, 0)
     }},
     {"/table.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/table.js" suffix(, 0)
+    }},
+    {"/content/encodings.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/content/encodings.js" suffix(, 0)
+    }},
+    {"/content/mime.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/content/mime.js" suffix(, 0)
+    }},
+    {"/content/preview.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/content/preview.js" suffix(, 0)
+    }},
+    {"/content/viewer.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/content/viewer.js" suffix(, 0)
+    }},
+    {"/pages/alerts.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/alerts.js" suffix(, 0)
     }},
     {"/pages/audit.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/audit.js" suffix(, 0)
@@ -69,6 +102,9 @@ static const struct {
     }},
     {"/pages/cluster.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/cluster.js" suffix(, 0)
+    }},
+    {"/pages/connect.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/connect.js" suffix(, 0)
     }},
     {"/pages/domains.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/domains.js" suffix(, 0)
@@ -99,6 +135,12 @@ static const struct {
     }},
     {"/pages/suppressions.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/suppressions.js" suffix(, 0)
+    }},
+    {"/pages/template.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/template.js" suffix(, 0)
+    }},
+    {"/pages/unsubscribes.js", (const unsigned char[]){
+#embed "../../../Service/Admin/Dashboard/Web/pages/unsubscribes.js" suffix(, 0)
     }},
     {"/pages/users.js", (const unsigned char[]){
 #embed "../../../Service/Admin/Dashboard/Web/pages/users.js" suffix(, 0)

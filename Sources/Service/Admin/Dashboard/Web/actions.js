@@ -9,14 +9,16 @@ import { startMonitor } from "./status.js";
 /**
  * @typedef {import("./elements.js").Child} Child
  * @typedef {import("./forms.js").Values} Values
- * @typedef {{text: string, tone?: import("./elements.js").Tone, details?: Child[]}} Outcome
+ * @typedef {{text: string, tone?: import("./elements.js").Tone, details?: Child[], next?: Prompt}} Outcome
  *   An outcome with details, such as a new secret, stays in the dialog until the user closes it.
+ *   `next` is the action's next step.
  * @typedef {object} Prompt
  * @property {string} title
  * @property {Child[]} [details]
  * @property {import("./forms.js").Field[]} [fields]
  * @property {string} [confirm] The label of the button that submits.
  * @property {boolean} [isDestructive]
+ * @property {boolean} [isPreliminary] It changes nothing yet, and so asks for no reason.
  * @property {(values: Values) => Promise<Outcome>} [submit] Without it, the dialog only informs.
  */
 
@@ -72,13 +74,14 @@ export function shownOnce() {
 }
 
 /** @param {Prompt} prompt */
-function showDialog({ title, details = [], fields = [], confirm = "Confirm", isDestructive, submit }) {
+function showDialog({ title, details = [], fields = [], confirm = "Confirm", isDestructive, isPreliminary, submit }) {
   const problem = element("p", { id: "dialog-error", class: "bad", role: "alert" });
   const confirmButton = element("button", { id: "confirm", class: isDestructive ? "danger" : "primary" }, confirm);
   const form = element("form", {},
     element("h2", { id: "dialog-title" }, title),
     ...details,
-    ...(submit ? [...fields, REASON].map(one => field(one)) : []),
+    ...fields.map(one => field(one)),
+    submit && !isPreliminary ? field(REASON) : null,
     problem,
     buttons(button(submit ? "Go back" : "Close", closeDialog, { id: "dismiss" }), submit ? confirmButton : null));
   form.onsubmit = async event => {
@@ -105,8 +108,9 @@ function showDialog({ title, details = [], fields = [], confirm = "Confirm", isD
  * @param {Outcome} outcome
  * @param {boolean} isDialogOpen
  */
-function showOutcome({ text, tone = "good", details }, isDialogOpen) {
-  if (details) showDialog({ title: text, details });
+function showOutcome({ text, tone = "good", details, next }, isDialogOpen) {
+  if (next && isDialogOpen) showDialog(next);
+  else if (details) showDialog({ title: text, details });
   else if (isDialogOpen) closeDialog();
   notify(text, tone);
 }

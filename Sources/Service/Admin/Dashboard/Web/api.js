@@ -9,6 +9,8 @@
 const ROLES = ["read", "operate", "administer"];
 /** A node waits up to 25 s for its peers, and a report asks them twice. */
 const TIMEOUT_SECONDS = 60;
+/** Enough for 50 MB over a slow connection. */
+const FILE_TIMEOUT_SECONDS = 600;
 
 export const session = {
   /** Kept until the tab is closed. */
@@ -52,6 +54,14 @@ export function get(path, query = {}, timeoutSeconds = TIMEOUT_SECONDS) {
 }
 
 /**
+ * @param {string} path Of a message's content, relative to /api/v1/.
+ * @returns {Promise<Uint8Array>}
+ */
+export function getFile(path) {
+  return request(path, undefined, FILE_TIMEOUT_SECONDS);
+}
+
+/**
  * @param {string} path Relative to /api/v1/.
  * @param {object} body
  */
@@ -77,7 +87,9 @@ async function request(path, body, timeoutSeconds) {
   let response, result;
   try {
     response = await fetch(`api/v1/${path}`, options);
-    if (response.headers.get("Content-Type")?.includes("json")) result = await response.json();
+    const type = response.headers.get("Content-Type") ?? "";
+    if (type.includes("json")) result = await response.json();
+    else if (type.startsWith("message/rfc822")) result = new Uint8Array(await response.arrayBuffer());
   } catch (cause) {
     throw new NetworkError("The node is not responding.", { cause });
   } finally {

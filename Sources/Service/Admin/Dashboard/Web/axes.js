@@ -1,6 +1,8 @@
 // Chooses round values and times for a chart's axes.
 
-import { formatCount, formatDuration, formatPercent, formatShortCount } from "./format.js";
+import {
+  formatCount, formatDuration, formatPercent, formatShortCount, formatTime, formatZone, wallClock,
+} from "./format.js";
 
 /**
  * @typedef {"count" | "percent" | "duration"} Unit
@@ -51,6 +53,14 @@ const dayFormat = new Intl.DateTimeFormat("en", { month: "short", day: "numeric"
 const monthFormat = new Intl.DateTimeFormat("en", { month: "short", year: "numeric", timeZone: "UTC" });
 
 /**
+ * Days and months have none. The history counts them in UTC, so they cannot be shown in another zone.
+ * @param {string} key
+ */
+function hasClock(key) {
+  return key.includes("T");
+}
+
+/**
  * Labels for at most `room` of the intervals.
  * @param {string[]} keys The start of each interval, as in a report.
  * @param {Interval} interval
@@ -62,16 +72,18 @@ export function timeTicks(keys, interval, room) {
   const largest = steps[steps.length - 1];
   const step = steps.find(size => size >= least) ?? Math.ceil(least / largest) * largest;
   return keys.flatMap((key, index) => {
-    const time = new Date(key);
+    const time = hasClock(key) ? wallClock(key) : new Date(key);
     const number = seconds ? time.getTime() / 1000 / seconds : 12 * time.getUTCFullYear() + time.getUTCMonth();
-    if (number % step !== 0) return [];
+    // In some zones, the history's hours begin at half past.
+    if (Math.floor(number) % step !== 0) return [];
     if (interval === "month") return { index, label: monthFormat.format(time) };
     const clock = time.toISOString().slice(11, 16);
-    return { index, label: clock === "00:00" ? dayFormat.format(time) : clock };
+    const isFirstOfDay = time.getTime() / 1000 % DAY < seconds;
+    return { index, label: isFirstOfDay ? dayFormat.format(time) : clock };
   });
 }
 
 /** @param {string} key The start of an interval, as in a report. */
 export function formatInterval(key) {
-  return key.replace("T", " ").replace("Z", " UTC");
+  return hasClock(key) ? `${formatTime(key).slice(0, 16)} ${formatZone(key)}` : key;
 }

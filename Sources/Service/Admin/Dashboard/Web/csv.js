@@ -1,7 +1,7 @@
 // Exports rows as a CSV file (RFC 4180).
 
 import { errorText } from "./api.js";
-import { button, element, notify } from "./elements.js";
+import { button, notify, saveFile } from "./elements.js";
 
 /** @typedef {Record<string, string | number | boolean | undefined>} Row All rows have the same keys. */
 
@@ -32,9 +32,7 @@ export function exportButton(name, load) {
       const rows = await load();
       if (rows.length === 0) throw new Error("There is nothing to export.");
       // Excel reads a file as UTF-8 only if it has a byte order mark.
-      const url = URL.createObjectURL(new Blob(["\ufeff", toCSV(rows)], { type: "text/csv" }));
-      element("a", { href: url, download: `baton-${name}.csv` }).click();
-      URL.revokeObjectURL(url);
+      saveFile(`baton-${name}.csv`, ["\ufeff", toCSV(rows)]);
     } catch (error) {
       notify(errorText(error), "bad");
     }

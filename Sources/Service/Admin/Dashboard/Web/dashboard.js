@@ -5,11 +5,14 @@
 import { closeDialog } from "./actions.js";
 import { NetworkError, UnauthorizedError, errorText, get, session } from "./api.js";
 import { byId, element, note, notify, section, setChildren } from "./elements.js";
+import { timeSetting } from "./format.js";
 import { field } from "./forms.js";
-import { stopRegions } from "./live.js";
+import { refreshRegions, stopRegions } from "./live.js";
+import { alertsPage } from "./pages/alerts.js";
 import { auditPage } from "./pages/audit.js";
 import { broadcastPage, broadcastsPage } from "./pages/broadcasts.js";
 import { clusterPage } from "./pages/cluster.js";
+import { connectPage } from "./pages/connect.js";
 import { domainsPage } from "./pages/domains.js";
 import { listPage } from "./pages/list.js";
 import { mailPage } from "./pages/mail.js";
@@ -20,6 +23,8 @@ import { reportPage } from "./pages/report.js";
 import { routerPage } from "./pages/router.js";
 import { senderPage } from "./pages/sender.js";
 import { suppressionsPage } from "./pages/suppressions.js";
+import { templatePage } from "./pages/template.js";
+import { unsubscribesPage } from "./pages/unsubscribes.js";
 import { usersPage } from "./pages/users.js";
 import { webhooksPage } from "./pages/webhooks.js";
 import { startMonitor, stopMonitor } from "./status.js";
@@ -37,19 +42,24 @@ const PAGES = {
   broadcasts: { title: "Broadcasts", build: broadcastsPage },
   broadcast: { title: "Broadcast", build: broadcastPage, parent: "broadcasts" },
   list: { title: "List", build: listPage, parent: "broadcasts" },
+  template: { title: "Template", build: templatePage, parent: "broadcasts" },
   router: { title: "Router", build: routerPage },
   cluster: { title: "Cluster", build: clusterPage },
   suppressions: { title: "Suppressions", build: suppressionsPage },
+  unsubscribes: { title: "Unsubscribes", build: unsubscribesPage, parent: "suppressions" },
+  connect: { title: "Connect", build: connectPage },
   users: { title: "Users and keys", build: usersPage },
   sender: { title: "Sender", build: senderPage, parent: "users" },
   domains: { title: "Domains", build: domainsPage },
   webhooks: { title: "Webhooks", build: webhooksPage },
+  alerts: { title: "Alerts", build: alertsPage },
   changes: { title: "Audit log", build: auditPage },
 };
 const RETRY_MILLISECONDS = 2000;
 
 const main = byId("main");
 const menuButton = byId("menu-button");
+const utcBox = /** @type {HTMLInputElement} */ (byId("utc"));
 
 /** Shows the page that the fragment selects: `#PAGE`, `#PAGE/ID` or `#PAGE?PARAMETERS`. */
 function showPage() {
@@ -134,6 +144,12 @@ byId("skip").onclick = event => {
   // Following the link would change the fragment, and with it the page.
   event.preventDefault();
   main.focus();
+};
+utcBox.checked = timeSetting.isUTC;
+utcBox.onchange = () => {
+  timeSetting.isUTC = utcBox.checked;
+  startMonitor();
+  refreshRegions();
 };
 addEventListener("hashchange", showPage);
 signIn();

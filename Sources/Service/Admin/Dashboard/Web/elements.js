@@ -1,7 +1,7 @@
 // Builds elements.
 //
 // Addresses, subjects, replies and reasons are untrusted. They only ever become text nodes or attribute values;
-// nothing is parsed as HTML.
+// only content/preview.js parses HTML.
 
 /**
  * @typedef {Node | string | null} Child Null is skipped.
@@ -14,7 +14,7 @@ const STATE_TONES = {
   up: "good", serving: "good", delivered: "good", active: "good",
   down: "bad", stalled: "bad", refusing: "bad", blocked: "bad", bounced: "bad", expired: "bad", failing: "bad",
   ejected: "bad",
-  due: "muted", sending: "muted", scheduled: "muted", cancelled: "muted", suppressed: "muted",
+  pending: "muted", due: "muted", sending: "muted", scheduled: "muted", cancelled: "muted", suppressed: "muted",
 };
 
 /**
@@ -123,8 +123,19 @@ export function link(text, url) {
 }
 
 /** @param {string} id */
-export function messageLink(id) {
-  return element("a", { href: `#message/${encodeURIComponent(id)}` }, element("code", {}, id));
+export function messageURL(id) {
+  return `#message/${encodeURIComponent(id)}`;
+}
+
+/**
+ * @param {string} name
+ * @param {BlobPart[]} content
+ */
+export function saveFile(name, content) {
+  // With its real type, a browser might open an HTML attachment in the dashboard's origin.
+  const url = URL.createObjectURL(new Blob(content, { type: "application/octet-stream" }));
+  element("a", { href: url, download: name }).click();
+  URL.revokeObjectURL(url);
 }
 
 /**

@@ -1,4 +1,4 @@
-// Formats numbers, times and addresses. All times are UTC, like the intervals of the history.
+// Formats numbers, times and addresses.
 
 /** Stands for a value that does not exist. */
 const NONE = "–";
@@ -63,19 +63,60 @@ export function formatSize(bytes) {
   return `${bytes.toFixed(bytes < 10 && unit > 0 ? 1 : 0)} ${units[unit]}`;
 }
 
-/** @param {string} time An RFC 3339 timestamp in UTC. */
+/** Whether the user has asked for UTC instead of the browser's time zone. */
+export const timeSetting = {
+  get isUTC() {
+    return localStorage.getItem("zone") === "UTC";
+  },
+  set isUTC(value) {
+    if (value) localStorage.setItem("zone", "UTC");
+    else localStorage.removeItem("zone");
+  },
+};
+
+/**
+ * A date whose UTC fields are the time in the user's zone.
+ * @param {string} time An RFC 3339 timestamp.
+ */
+export function wallClock(time) {
+  const date = new Date(time);
+  return timeSetting.isUTC ? date : new Date(date.getTime() - 60000 * date.getTimezoneOffset());
+}
+
+/** @param {string} time An RFC 3339 timestamp. */
+export function formatZone(time) {
+  if (timeSetting.isUTC) return "UTC";
+  const parts = new Intl.DateTimeFormat("en", { timeZoneName: "short" }).formatToParts(new Date(time));
+  return parts.find(({ type }) => type === "timeZoneName")?.value;
+}
+
+/** @param {string} time An RFC 3339 timestamp. */
 export function formatTime(time) {
-  return `${formatDate(time)} ${time.slice(11, 19)}`;
+  // A time beyond the range of dates has no JSON form.
+  return (wallClock(time).toJSON() ?? time).slice(0, 19).replace("T", " ");
 }
 
-/** @param {string} time An RFC 3339 timestamp in UTC. */
+/** @param {string} time An RFC 3339 timestamp. */
 export function formatDate(time) {
-  return time.slice(0, 10);
+  return formatTime(time).slice(0, 10);
 }
 
-/** @param {string} time An RFC 3339 timestamp in UTC. */
+/** @param {string} time An RFC 3339 timestamp. */
 export function formatClock(time) {
-  return `${time.slice(11, 19)} UTC`;
+  return `${formatTime(time).slice(11)} ${formatZone(time)}`;
+}
+
+/**
+ * Converts the UTC times in a node's sentence, which end in Z.
+ * @param {string} text
+ * @param {string} written When the node wrote it, which gives the date of a mere time of day.
+ */
+export function localizeTimes(text, written) {
+  return text.replace(/\b(\d{4}-\d\d-\d\dT)?\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z/g, (found, date) => {
+    const time = date ? found : written.slice(0, 11) + found;
+    if (Number.isNaN(Date.parse(time))) return found;
+    return date ? `${formatDate(time)} ${formatClock(time)}` : formatClock(time);
+  });
 }
 
 /** @param {string} sender Empty for the null sender. */

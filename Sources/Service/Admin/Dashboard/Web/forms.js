@@ -1,14 +1,17 @@
 // Labelled form fields, and forms that put their values into the page's URL.
 
-import { element, pageURL } from "./elements.js";
+import { errorText } from "./api.js";
+import { element, link, pageURL } from "./elements.js";
 import { refreshRegions } from "./live.js";
 
 /**
  * @typedef {object} Field
  * @property {string} name
  * @property {string} label
- * @property {"text" | "password" | "number" | "date" | "checkbox" | "textarea"} [type]
+ * @property {"text" | "search" | "password" | "number" | "date" | "datetime-local" | "checkbox" | "textarea"} [type]
  * @property {string[]} [options] Makes it a menu. The empty option is shown as `placeholder`, or as "any".
+ * @property {(option: string) => string} [optionText]
+ * @property {() => Promise<string[]>} [choices] Loads more options for a menu, or suggestions for a text field.
  * @property {string} [value]
  * @property {string} [placeholder]
  * @property {string} [hint]
@@ -18,11 +21,46 @@ import { refreshRegions } from "./live.js";
 
 /** @typedef {Record<string, string>} Values Lacks the fields that are empty. */
 
+const MAXIMUM_CHOICES = 1000;
+
+let suggestionLists = 0;
+
+/**
+ * @param {HTMLSelectElement | HTMLDataListElement} list
+ * @param {() => Promise<string[]>} choices
+ */
+async function addChoices(list, choices) {
+  try {
+    const names = new Set(await choices());
+    for (const option of list.options) names.delete(option.value);
+    list.append(...[...names].slice(0, MAXIMUM_CHOICES).map(name => new Option(name, name)));
+  } catch (error) {
+    list.append(element("option", { disabled: "" }, errorText(error)));
+  }
+}
+
+/**
+ * Loads the suggestions only when the user turns to the field, because some take a scan of the history.
+ * @param {HTMLElement} input
+ * @param {() => Promise<string[]>} choices
+ */
+function suggestions(input, choices) {
+  const list = element("datalist", { id: `suggestions-${++suggestionLists}` });
+  input.setAttribute("list", list.id);
+  input.onfocus = input.onpointerenter = () => {
+    input.onfocus = input.onpointerenter = null;
+    addChoices(list, choices);
+  };
+  return list;
+}
+
 /**
  * @param {Field} specification
  * @param {string} [id]
  */
-export function field({ name, label, type, options, value = "", placeholder, hint, autocomplete, required }, id) {
+export function field(specification, id) {
+  const { name, label, type, value = "", placeholder, hint, autocomplete, required } = specification;
+  const { options, optionText = String, choices } = specification;
   const common = { id, name, required: required ? "" : undefined };
   const text = { ...common, placeholder, autocomplete: autocomplete ?? "off", spellcheck: "false" };
   const small = hint ? element("small", {}, hint) : null;
@@ -32,15 +70,17 @@ export function field({ name, label, type, options, value = "", placeholder, hin
   }
   let control;
   if (options) {
-    control = element("select", common, ...options.map(option =>
+    const all = value && !options.includes(value) ? [...options, value] : options;
+    control = element("select", common, ...all.map(option =>
       element("option", { value: option, selected: option === value ? "" : undefined },
-        option || (placeholder ?? "any"))));
+        option ? optionText(option) : placeholder ?? "any")));
+    if (choices) addChoices(control, choices);
   } else if (type === "textarea") {
     control = element("textarea", { ...text, rows: "4" }, value);
   } else {
     control = element("input", { ...text, type, value, min: type === "number" ? "1" : undefined });
   }
-  return element("label", {}, label, control, small);
+  return element("label", {}, label, control, choices && !options ? suggestions(control, choices) : null, small);
 }
 
 /**
@@ -79,9 +119,46 @@ export function valuesIn(parameters, fields) {
  * @param {Values} kept Other parameters of the page.
  */
 export function filterForm(page, fields, values, label, kept = {}) {
-  const form = element("form", { class: "filter", role: "search" },
-    ...fields.map(one => field({ ...one, value: values[one.name] }, `filter-${one.name}`)),
-    element("button", { id: "filter-submit", class: "primary" }, label));
+  const form = element("form", { class: "filter", role: "search" }, ...filled(fields, values), submitButton(label));
+  return navigating(form, page, kept);
+}
+
+/**
+ * A `filterForm` with one large field. The others are folded away unless they have values.
+ * @param {string} page
+ * @param {Field[]} fields
+ * @param {Values} values
+ */
+export function searchForm(page, [first, ...others], values) {
+  const count = others.filter(({ name }) => values[name]).length;
+  const form = element("form", { role: "search" },
+    element("div", { class: "search" }, ...filled([first], values), submitButton("Search")),
+    element("details", { id: "more-filters", open: count > 0 ? "" : undefined },
+      element("summary", {}, count > 0 ? `More filters (${count} in use)` : "More filters"),
+      element("div", { class: "filter" },
+        ...filled(others, values), count > 0 ? link("Clear all", pageURL(page)) : null)));
+  return navigating(form, page, {});
+}
+
+/**
+ * @param {Field[]} fields
+ * @param {Values} values
+ */
+function filled(fields, values) {
+  return fields.map(one => field({ ...one, value: values[one.name] }, `filter-${one.name}`));
+}
+
+/** @param {string} label */
+function submitButton(label) {
+  return element("button", { id: "filter-submit", class: "primary" }, label);
+}
+
+/**
+ * @param {HTMLFormElement} form
+ * @param {string} page
+ * @param {Values} kept
+ */
+function navigating(form, page, kept) {
   form.onsubmit = event => {
     event.preventDefault();
     const url = pageURL(page, { ...kept, ...formValues(form) });

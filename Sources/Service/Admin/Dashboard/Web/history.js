@@ -4,7 +4,7 @@ import { get } from "./api.js";
 import { Chart } from "./chart.js";
 import { exportButton } from "./csv.js";
 import { columns, figures, heading, incompleteWarning, pageURL, section, tabs } from "./elements.js";
-import { formatDate, formatDuration, formatPercent, formatShortCount } from "./format.js";
+import { formatDuration, formatPercent, formatShortCount } from "./format.js";
 
 /**
  * @typedef {import("./axes.js").Interval} Interval
@@ -67,7 +67,7 @@ export function dateRange(first, last) {
   const days = (Math.min(end, Date.now()) - start) / DAY_MILLISECONDS;
   const interval = days <= 7 ? "hour" : days <= 180 ? "day" : "month";
   // The API rejects a time in the future.
-  const until = end < Date.now() ? { until: formatDate(new Date(end).toISOString()) } : {};
+  const until = end < Date.now() ? { until: new Date(end).toISOString().slice(0, 10) } : {};
   return { interval, range: { since: first, ...until } };
 }
 
@@ -125,10 +125,11 @@ export function timelineSections(timeline, interval) {
       "Median delay": formatDuration(total.p50Seconds),
     })),
     chart({
-      title: `Recipients per ${interval} (UTC)`, kind: "bars", unit: "count",
+      title: `Recipients per ${interval}${["day", "month"].includes(interval) ? " (UTC)" : ""}`,
+      kind: "bars", unit: "count",
       series: [
         series("delivered", "green", row => row.delivered),
-        series("waiting", "amber", row => row.waiting),
+        series("queued", "amber", row => row.waiting),
         series("cancelled", "grey", row => row.cancelled),
         series("suppressed", "purple", row => row.suppressed),
         series("bounced", "red", row => row.bounced),

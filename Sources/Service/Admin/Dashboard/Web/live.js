@@ -54,7 +54,7 @@ class Region {
   show(children) {
     this.loadedAt = formatClock(new Date().toISOString());
     // Data that does not refresh itself shows its age.
-    const age = this.intervalSeconds ? null
+    const age = this.intervalSeconds !== undefined ? null
       : buttons(element("span", { class: "muted" }, `Loaded at ${this.loadedAt}`), button("Refresh", refreshRegions));
     const hadFocus = this.content.contains(document.activeElement);
     patchChildren(this.content, element("div", {}, ...children, age));
@@ -78,6 +78,7 @@ class Region {
  * Returns an element that shows what `load` returns. Keep forms outside it: a refresh does not update them.
  * @param {Loader} load
  * @param {number} [intervalSeconds] Without it, the region refreshes only after an action or an outage.
+ *   0 also omits the time and the button Refresh, for a page that has them in another region.
  */
 export function live(load, intervalSeconds) {
   const region = new Region(load, intervalSeconds);

@@ -4,6 +4,7 @@ import { posting } from "./actions.js";
 import { post } from "./api.js";
 import { element, incompleteWarning, note } from "./elements.js";
 import { capitalized, countOf, formatCount, formatRecipients, formatSender } from "./format.js";
+import { queueWord } from "./states.js";
 import { latestStatus } from "./status.js";
 
 /**
@@ -26,11 +27,11 @@ export const QUEUE_VERBS = {
 
 /** @type {Record<string, string | undefined>} */
 const OUTCOMES = {
-  sent: "already sent",
+  sent: "already delivered",
   unanswered: "done, but may have arrived already",
   notFound: "no longer in the queue",
   nothingToDo: "unchanged, because the action does not apply",
-  quarantined: "unchanged, because quarantined (see baton quarantine list)",
+  quarantined: "unchanged, because quarantined (see the Cluster page)",
   tryAgain: "unchanged for now (try again)",
   scheduled: "unchanged, because scheduled mail can only be sent early to all of its recipients",
   undecided: "not confirmed, but may still take effect",
@@ -78,7 +79,8 @@ export async function heldSenderPrompt(verb, sender) {
 /** @param {Selection} selection */
 function scopeNote(selection) {
   if ("ids" in selection) return null;
-  const conditions = Object.entries("filter" in selection ? selection.filter : {}).filter(([, value]) => value);
+  const conditions = Object.entries("filter" in selection ? selection.filter : {}).filter(([, value]) => value)
+    .map(([name, value]) => [name, name === "state" ? queueWord(value) : value]);
   const scope = conditions.length === 0
     ? "the whole queue" : `the filter ${conditions.map(([name, value]) => `${name}=${value}`).join(", ")}`;
   return note(`This applies to ${scope}, including mail that arrives before you confirm.`);

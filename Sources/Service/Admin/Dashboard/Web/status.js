@@ -94,8 +94,10 @@ export function stopMonitor() {
 function showVerdict(status) {
   const isFine = status.verdict === "healthy" && status.warnings === 0;
   setStatusLine("health", status.summary, isFine ? "good" : status.verdict === "degraded" ? "bad" : "warn");
-  byId("updated").textContent = `Node ${status.from}, ${formatClock(status.time)}`;
-  document.title = `${isFine ? "" : "! "}Baton ${status.from}`;
+  byId("updated").textContent = formatClock(status.time);
+  // Behind a load balancer the node changes with every request, which would distract.
+  byId("updated").title = `From node ${status.from}`;
+  document.title = `${isFine ? "" : "! "}Baton${status.cluster === "baton" ? "" : ` ${status.cluster}`}`;
   if (isUnreachable) refreshRegions();
   lastSuccess = status;
   isUnreachable = false;

@@ -30,9 +30,9 @@ async function load(filter, before) {
   return [
     incompleteWarning(found),
     section(
-      heading("Changes, newest first"),
+      heading("Entries, newest first"),
       table("entries", found.entries, [
-        { title: "Time (UTC)", layout: "nowrap", value: row => formatTime(row.time) },
+        { title: "Time", layout: "nowrap", value: row => formatTime(row.time) },
         { title: "User", value: row => row.by },
         { title: "Source", value: row => row.from },
         { title: "Action", layout: "nowrap", value: row => row.action },

@@ -3,9 +3,9 @@
 import { actionButton } from "../actions.js";
 import { get, post } from "../api.js";
 import {
-  badge, buttons, element, figures, heading, link, meter, note, pageURL, properties, section, withDetail,
+  badge, buttons, element, figures, heading, link, meter, note, pageURL, properties, section, warning, withDetail,
 } from "../elements.js";
-import { formatCount, formatDate, formatPercent, formatTime } from "../format.js";
+import { countOf, formatCount, formatDate, formatPercent, formatTime, timeSetting } from "../format.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
 
@@ -55,23 +55,84 @@ function progressOf({ contacts, progress }) {
   return withDetail(meter(done / contacts, text), text);
 }
 
+/**
+ * Shows a dry run. The broadcast starts only with the template version and the number of contacts shown.
+ * @param {object} draft
+ * @returns {Promise<import("../actions.js").Prompt>}
+ */
+async function startPrompt(draft) {
+  /** @type {Broadcast & {unsubscribed?: number, missing?: string[], warnings?: string[]}} */
+  const plan = await post("broadcasts", { ...draft, dryRun: true });
+  const { contacts, templateVersion } = plan;
+  return {
+    title: `Send ${plan.template} to ${countOf(contacts, "contact")} of ${plan.list}?`,
+    details: [
+      properties({
+        "From": plan.from,
+        "Segment": plan.filter,
+        "Start": plan.sendAt ? formatTime(plan.sendAt) : "now",
+        "Skipped": plan.unsubscribed ? `${formatCount(plan.unsubscribed)} unsubscribed` : null,
+        "Missing values": plan.missing?.join(", "),
+      }),
+      ...(plan.warnings ?? []).map(warning),
+    ],
+    confirm: "Send",
+    async submit({ reason }) {
+      const { state } = await post("broadcasts", { ...draft, templateVersion, expectedContacts: contacts, reason });
+      return { text: `The broadcast is ${state}.` };
+    },
+  };
+}
+
+/** @returns {Promise<import("../actions.js").Prompt>} */
+async function draftPrompt() {
+  /** @type {[{lists: List[]}, {templates: Template[]}]} */
+  const [{ lists }, { templates }] = await Promise.all([get("lists"), get("templates")]);
+  const title = "New broadcast";
+  if (lists.length === 0 || templates.length === 0) {
+    return { title, details: [note("It needs a list (baton list import) and a template (baton template add).")] };
+  }
+  const labelled = Object.fromEntries(lists.map(({ name, key }) => [`${name} (key ${key})`, { list: name, key }]));
+  return {
+    title,
+    fields: [
+      { name: "list", label: "List", options: Object.keys(labelled) },
+      { name: "segment", label: "Segment or filter (optional)" },
+      { name: "template", label: "Template", options: [...new Set(templates.map(({ name }) => name))] },
+      { name: "from", label: "From", placeholder: "Shop <news@example.com>", required: true },
+      { name: "start", label: `Start (optional, ${timeSetting.isUTC ? "UTC" : "local time"})`, type: "datetime-local" },
+    ],
+    confirm: "Review",
+    isPreliminary: true,
+    async submit({ start, ...values }) {
+      const sendAt = start && new Date(timeSetting.isUTC ? `${start}Z` : start).toISOString();
+      return { text: "", next: await startPrompt({ ...values, ...labelled[values.list], sendAt }) };
+    },
+  };
+}
+
 /** @param {string | null} before */
 async function loadBroadcasts(before) {
   /** @type {{broadcasts: Broadcast[], next?: string}} */
   const { broadcasts, next } = await get("broadcasts", before ? { before } : {});
   return [section(
-    heading("Broadcasts, newest first"),
+    heading("Broadcasts, newest first", actionButton("operate", "New broadcast", draftPrompt)),
     table("broadcasts", broadcasts, [
-      { title: "Start (UTC)", layout: "nowrap", value: row => formatTime(row.sendAt ?? row.created) },
+      { title: "Start", layout: "nowrap", value: row => formatTime(row.sendAt ?? row.created) },
       { title: "Template", value: row => link(row.template, `#broadcast/${row.id}`) },
       { title: "List", value: row => withDetail(row.list, row.filter) },
       { title: "State", value: row => badge(row.state, TONES[row.state] ?? "warn") },
       { title: "Contacts", value: progressOf },
       { title: "Actions", layout: "controls", value: row => controls(row)[0] && buttons(...controls(row)) },
-    ], "There are none. Start one with baton broadcast send."),
+    ], "There are none."),
     before || next ? element("nav", { class: "paging", "aria-label": "Paging" },
       before ? link("Newest", pageURL("broadcasts")) : null,
       next ? link("Older", pageURL("broadcasts", { before: next })) : null) : null)];
+}
+
+/** @param {Template} template */
+function templateLink({ name, key }) {
+  return link(name, pageURL("template", key ? { name, key } : { name }));
 }
 
 async function loadListsAndTemplates() {
@@ -86,7 +147,7 @@ async function loadListsAndTemplates() {
       { title: "Created", layout: "nowrap", value: row => formatDate(row.created) },
     ], "There are none. Create one with baton list import.")),
     section(heading("Templates"), table("templates", templates, [
-      { title: "Name", value: row => withDetail(row.name, row.ids.join(", ")) },
+      { title: "Name", value: row => withDetail(templateLink(row), row.ids.join(", ")) },
       { title: "Key", value: row => row.key ?? "shared" },
       { title: "Version", layout: "number", value: row => formatCount(row.version) },
       { title: "Dialect", value: row => row.dialect },
@@ -120,7 +181,7 @@ async function loadDetails(path) {
         "Template version": String(broadcast.templateVersion),
         "From": broadcast.from,
         "Key": broadcast.key,
-        "Start": `${formatTime(broadcast.sendAt ?? broadcast.created)} UTC`,
+        "Start": formatTime(broadcast.sendAt ?? broadcast.created),
         "Created by": broadcast.by,
       })),
     failures.length === 0 ? null : section(heading("First failures"), table("failures", failures, [

@@ -1,9 +1,9 @@
-// The cluster: nodes, journals with their replicas, and takeovers.
+// The cluster: nodes, journals with their replicas, takeovers, and the quarantine.
 
 import { actionButton, posting } from "../actions.js";
 import { get } from "../api.js";
 import {
-  badge, element, figures, heading, incompleteWarning, note, section, warning, withDetail,
+  badge, buttons, element, figures, heading, incompleteWarning, link, messageURL, note, section, warning, withDetail,
 } from "../elements.js";
 import {
   countOf, formatCount, formatDecimal, formatDuration, formatPercent, formatSize, formatTime,
@@ -51,7 +51,7 @@ function nodeTable({ nodes, drainedNodes }) {
         ? `silent for ${formatDuration(row.silentSeconds)}` : `up for ${formatDuration(row.upSeconds)}`),
     },
     { title: "Accepted/s", layout: "number", value: row => formatDecimal(row.acceptedPerSecond) },
-    { title: "Sent/s", layout: "number", value: row => formatDecimal(row.sentPerSecond) },
+    { title: "Delivered/s", layout: "number", value: row => formatDecimal(row.sentPerSecond) },
     { title: "Clients", layout: "number", value: row => formatCount(row.clientConnections) },
     { title: "Sync p99", layout: "number", value: row => formatDuration(row.syncP99Seconds) },
     {
@@ -82,7 +82,7 @@ async function load() {
       ...status.zones && { "Zones that may fail": status.zones.mayFail ? "1" : "0" },
       "Copies of the queue": `${copies.fewest} of ${copies.wanted}`,
       "Accepted/s": formatDecimal(nodes.reduce((sum, node) => sum + (node.acceptedPerSecond ?? 0), 0)),
-      "Sent/s": formatDecimal(nodes.reduce((sum, node) => sum + (node.sentPerSecond ?? 0), 0)),
+      "Delivered/s": formatDecimal(nodes.reduce((sum, node) => sum + (node.sentPerSecond ?? 0), 0)),
     })),
     section(heading("Nodes"), nodeTable(status)),
     section(heading("Journals"), table("journals", journals, [
@@ -94,7 +94,7 @@ async function load() {
       { title: "Replicas", value: row => element("div", { class: "badges" }, ...row.copies.map(replicaBadge)) },
     ])),
     section(heading("Recent takeovers"), table("takeovers", takeovers, [
-      { title: "Time (UTC)", layout: "nowrap", value: row => formatTime(row.time) },
+      { title: "Time", layout: "nowrap", value: row => formatTime(row.time) },
       { title: "From", value: row => row.from },
       { title: "To", value: row => row.to },
       { title: "Messages", layout: "number", value: row => formatCount(row.messages) },
@@ -103,7 +103,36 @@ async function load() {
   ];
 }
 
+/** @param {{id: string}} item */
+function quarantineActions({ id }) {
+  /** @type {(label: string, effect: string) => HTMLElement | null} */
+  const action = (label, effect) => actionButton("operate", label, () => ({
+    title: `${label} the quarantined item?`,
+    details: [note(effect)],
+    confirm: `${label} the item`,
+    isDestructive: true,
+    submit: posting(`quarantine/${id}/${label.toLowerCase()}`),
+  }), id);
+  const release = action("Release", "Baton processes it again. If the fault remains, a node crashes again.");
+  return release && buttons(release, action("Cancel", "Its mail is not delivered."));
+}
+
+async function quarantine() {
+  /** @type {{items: {id: string, kind: string, cancelled: boolean, crashes: {node: string, at: string}[]}[]}} */
+  const { items } = await get("quarantine");
+  if (items.length === 0) return [];
+  return [section(heading("Quarantine"), table("quarantine", items, [
+    { title: "Item", value: row => row.kind === "message" ? link(row.id, messageURL(row.id)) : row.id },
+    { title: "Kind", value: row => withDetail(row.kind, row.cancelled ? "cancelled" : "") },
+    {
+      title: "Crashes", layout: "text",
+      value: row => row.crashes.map(({ node, at }) => `${node} at ${formatTime(at)}`).join(", "),
+    },
+    { title: "Actions", layout: "controls", value: quarantineActions },
+  ]))];
+}
+
 /** @type {import("../elements.js").Page} */
 export function clusterPage() {
-  return [live(load, 1)];
+  return [live(quarantine, 5), live(load, 1)];
 }

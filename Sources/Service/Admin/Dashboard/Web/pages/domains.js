@@ -1,17 +1,26 @@
-// Sending domains: their DKIM keys, the DNS records to publish, and whether the DNS has them.
+// Sending domains: SPF, DKIM and DMARC as the DNS has them, the records to publish, and the DKIM keys.
 
 import { actionButton, copyable, posting } from "../actions.js";
-import { get, post } from "../api.js";
-import { badge, button, buttons, element, heading, note, properties, section } from "../elements.js";
+import { errorText, get, post } from "../api.js";
+import {
+  badge, button, buttons, element, heading, incompleteWarning, link, note, pageURL, properties, section, warning,
+} from "../elements.js";
+import { recentValues } from "../filters.js";
 import { formatDate } from "../format.js";
+import { filterForm } from "../forms.js";
 import { live, refreshRegions } from "../live.js";
 
 /**
  * @typedef {{selector: string, type: string, source: string, subdomains: boolean, state: string, dns: string,
  *   dnsDetail?: string, record: {name: string, type: string, value: string}, by?: string, at?: string}} Key
  * @typedef {{name: string, keys: Key[]}} Domain The newest key is the first.
+ * @typedef {{check: string, result: string, text: string, unknown?: boolean, record?: Key["record"]}} Finding
  */
 
+/** Each check takes several DNS queries, so further domains are checked on request. */
+const CHECKED_DOMAINS = 10;
+/** @type {Record<string, import("../elements.js").Tone>} */
+const RESULT_TONES = { pass: "good", warn: "warn", fail: "bad" };
 const PUBLISH = "Publish this record. Baton signs with the key once the DNS has it.";
 /** @type {Record<string, {text: string, tone: import("../elements.js").Tone} | undefined>} */
 const DNS_STATES = {
@@ -28,7 +37,7 @@ const KEY_STATES = {
   retired: { tone: "muted", advice: "Delete this record a week after the newer key began signing." },
 };
 
-/** @param {Key} key */
+/** @param {{record: Key["record"]}} owner */
 function recordProperties({ record }) {
   return { "Record name": copyable(record.name), [`${record.type} value`]: copyable(record.value) };
 }
@@ -40,7 +49,7 @@ function keyCard(key) {
   const origin = key.at ? `added on ${formatDate(key.at)} by ${key.by}` : "from a configuration file";
   return element("div", { class: "key" },
     element("div", { class: "badges" },
-      element("h3", {}, `Selector ${key.selector}`),
+      element("h3", {}, `DKIM key ${key.selector}`),
       badge(key.state, tone),
       // Only a key that signs needs its record.
       badge(dns?.text ?? key.dns, key.state !== "signing" && key.dns === "missing" ? tone : dns?.tone)),
@@ -99,16 +108,66 @@ function domainActions({ name, keys }) {
   }), name)];
 }
 
-async function load() {
+/** @param {Finding} finding */
+function findingItem({ check, result, text, unknown, record }) {
+  return element("li", { "data-check": check },
+    element("b", {}, check.toUpperCase()),
+    badge(unknown ? "unknown" : result, RESULT_TONES[result]),
+    element("div", {}, text.replace(/^unknown: /, ""), record ? properties(recordProperties({ record })) : null));
+}
+
+/** @param {Domain} domain */
+async function findings({ name, keys }) {
+  try {
+    /** @type {{lines: Finding[], silent: string[]}} */
+    const found = await get(`domains/${encodeURIComponent(name)}/check`);
+    const lines = found.lines.map(line => keys.some(key => key.record.value === line.record?.value)
+      ? { ...line, text: line.text.replace(/:$/, " the record below."), record: undefined } : line);
+    return [incompleteWarning(found), element("ul", { class: "findings" }, ...lines.map(findingItem))];
+  } catch (error) {
+    return [warning(`SPF and DMARC are not checked: ${errorText(error)}`)];
+  }
+}
+
+/**
+ * @param {Domain} domain
+ * @param {number} index
+ */
+async function domainSection(domain, index) {
+  const { name, keys } = domain;
+  const checks = index < CHECKED_DOMAINS
+    ? await findings(domain) : [link("Check SPF and DMARC", pageURL("domains", { name }))];
+  return element("section", { class: "domain" }, heading(name, ...domainActions(domain)), ...checks,
+    ...keys.map(keyCard));
+}
+
+/** Mail needs SPF and DMARC even where the upstream does the signing. */
+async function recentSenderDomains() {
+  // The history may be turned off.
+  const senders = await recentValues("sender", "1d").catch(() => []);
+  const names = senders.map(sender => sender.slice(sender.lastIndexOf("@") + 1).toLowerCase());
+  return [...new Set(names)].filter(name => /^[a-z\d-]+(\.[a-z\d-]+)+$/.test(name)).slice(0, CHECKED_DOMAINS);
+}
+
+/**
+ * @param {string[]} names Shown even if they have no key.
+ * @param {boolean} includesOthers
+ */
+async function load(names, includesOthers) {
   /** @type {{domains: Domain[]}} */
   const { domains } = await get("domains");
-  if (domains.length === 0) return [section(note("No domain has a DKIM key."))];
-  return domains.map(domain => element("section", { class: "domain" },
-    heading(domain.name, ...domainActions(domain)), ...domain.keys.map(keyCard)));
+  const shown = [
+    ...domains.filter(({ name }) => includesOthers || names.includes(name)),
+    ...names.filter(name => !domains.some(domain => domain.name === name)).map(name => ({ name, keys: [] })),
+  ];
+  if (shown.length === 0) return [section(note("No domain has a DKIM key or has sent mail in the last day."))];
+  return Promise.all(shown.map(domainSection));
 }
 
 /** @type {import("../elements.js").Page} */
-export function domainsPage() {
+export function domainsPage(parameters) {
+  const name = parameters.get("name")?.toLowerCase() ?? "";
+  const names = name ? [name] : recentSenderDomains();
   const add = actionButton("administer", "Add domain", () => ({
     title: "Add a domain",
     fields: [
@@ -119,8 +178,9 @@ export function domainsPage() {
     submit: creatingKey("domains"),
   }));
   return [
-    note("Baton signs mail from these domains with DKIM."),
+    note("The domains that have a DKIM key or have sent mail in the last day, as receiving servers see them."),
     buttons(add, button("Check DNS now", refreshRegions)),
-    live(load, 30),
+    live(async () => load(await names, !name), 60),
+    section(filterForm("domains", [{ name: "name", label: "Any domain" }], { name }, "Check")),
   ];
 }

@@ -2,10 +2,12 @@
 
 import { get } from "../api.js";
 import { exportButton } from "../csv.js";
-import { badge, heading, incompleteWarning, messageLink, note, section, warning, withDetail } from "../elements.js";
+import { badge, heading, incompleteWarning, link, messageURL, note, pageURL, section, warning } from "../elements.js";
+import { TAG, UPSTREAM, USER, usualAges } from "../filters.js";
 import { formatCount, formatDate, formatDuration, formatSender, formatTime } from "../format.js";
-import { filterForm, valuesIn } from "../forms.js";
+import { searchForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
+import { historyWord } from "../states.js";
 import { table } from "../table.js";
 import { refusalSection } from "./sender.js";
 
@@ -20,19 +22,20 @@ import { refusalSection } from "./sender.js";
 
 /** @type {import("../forms.js").Field[]} */
 const FIELDS = [
-  { name: "to", label: "To", placeholder: "@example.net" },
-  { name: "from", label: "From", placeholder: "@example.net" },
-  { name: "subject", label: "Subject" },
+  { name: "text", label: "Address, part of one, or any ID", type: "search", placeholder: "ann@example.net" },
   {
-    name: "state", label: "State",
+    name: "state", label: "State", optionText: historyWord,
     options: ["", "delivered", "deferred", "waiting", "held", "bounced", "expired", "suppressed", "cancelled",
       "refused"],
   },
-  { name: "since", label: "Since", placeholder: "2d, or a date" },
-  { name: "until", label: "Until", placeholder: "2h, or a date" },
-  { name: "user", label: "User" },
-  { name: "tag", label: "Tag" },
-  { name: "upstream", label: "Upstream" },
+  UPSTREAM,
+  USER,
+  TAG,
+  { name: "since", label: "Since", placeholder: "2d, or a date", choices: usualAges },
+  { name: "until", label: "Until", placeholder: "2h, or a date", choices: usualAges },
+  { name: "to", label: "To", placeholder: "@example.net" },
+  { name: "from", label: "From", placeholder: "@example.net" },
+  { name: "subject", label: "Subject" },
   { name: "reply", label: "Reply contains" },
   { name: "messageId", label: "Message-ID" },
   { name: "queueId", label: "Upstream's queue ID" },
@@ -43,11 +46,14 @@ const SHOWN = 100;
 const EXPORTED = 10000;
 
 /** @param {MailRecord} row */
-function stateCell(row) {
+function outcomeText(row) {
   const events = [row.confirmed && "confirmed", row.resentFrom && "resent", row.complained && "complained",
     row.opens && "opened", row.clicks && "clicked", row.unsubscribed && "unsubscribed", row.uncertain && "uncertain"];
   const delay = row.state === "waiting" ? null : `after ${formatDuration(row.delaySeconds)}`;
-  return withDetail(badge(row.state), [delay, ...events].filter(Boolean).join(", "));
+  const way = [row.upstream && `via ${row.upstream}`, delay].filter(Boolean).join(" ");
+  const reply = [row.code, row.reply].filter(Boolean).join(" ");
+  // The end may be cut off, and the reply matters most for a failure.
+  return [...events, ...(row.state === "delivered" ? [way, reply] : [reply, way])].filter(Boolean).join(" · ");
 }
 
 /** @param {Record<string, string>} filter */
@@ -70,25 +76,25 @@ async function results(filter) {
   const found = await get("mail", { ...filter, limit: String(SHOWN) });
   const { mail, since, endedAt } = found;
   /** @type {import("../table.js").Column<MailRecord>} */
-  const subject = { title: "Subject", layout: "text", value: row => row.subject };
+  const subject = { title: "Subject", layout: "line", value: row => row.subject };
   return [
     incompleteWarning(found),
-    endedAt ? warning(`The search timed out. It went back to ${formatTime(endedAt)} UTC.`) : null,
+    endedAt ? warning(`The search timed out. It went back to ${formatTime(endedAt)}.`) : null,
     ...(found.notes ?? []).map(warning),
-    filter.state === "refused" ? null : section(
+    mail.length > 0 && found.refused?.length
+      ? note("Some mail was ", link("refused", pageURL("mail", { ...filter, state: "refused" })), ".") : null,
+    filter.state === "refused" || mail.length === 0 && found.refused?.length ? null : section(
       heading("Recipients, newest first", exportButton("mail", () => exportRows(filter))),
       table("results", mail, [
-        {
-          title: "Message", layout: "nowrap",
-          value: row => withDetail(messageLink(row.id), `${formatTime(row.accepted)} UTC`),
-        },
-        { title: "State", value: stateCell },
-        { title: "From", value: row => formatSender(row.sender) },
-        { title: "To", value: row => row.recipient },
+        { title: "Time", layout: "nowrap", value: row => formatTime(row.accepted) },
+        { title: "State", layout: "nowrap", value: row => badge(historyWord(row.state)) },
+        { title: "To", layout: "line", value: row => link(row.recipient, messageURL(row.id)) },
         ...(mail.some(row => row.subject) ? [subject] : []),
-        { title: "Upstream", value: row => row.upstream },
-        { title: "Reply", layout: "text", value: row => [row.code, row.reply].filter(Boolean).join(" ") },
+        { title: "From", layout: "line", value: row => formatSender(row.sender) },
+        { title: "Result", layout: "line", value: outcomeText },
       ], since ? `No matches. The history begins on ${formatDate(since)}.` : "The history is empty."),
+      mail.length > 0 && !mail.some(row => row.subject)
+        ? note("Subjects appear here if the setting history.subjects is on.") : null,
       mail.length === SHOWN ? note(`These are the newest ${SHOWN}. The export has more.`) : null),
     found.refused || filter.state === "refused" ? refusalSection(found.refused) : null,
   ];
@@ -97,5 +103,5 @@ async function results(filter) {
 /** @type {import("../elements.js").Page} */
 export function mailPage(parameters) {
   const filter = valuesIn(parameters, FIELDS);
-  return [section(filterForm("mail", FIELDS, filter, "Search")), live(() => results(filter))];
+  return [section(searchForm("mail", FIELDS, filter)), live(() => results(filter))];
 }

@@ -1,15 +1,20 @@
-// One message: its state, its history and its SMTP transcripts.
+// One message: its state, its content, its history and its SMTP transcripts.
 
 import { actionButton } from "../actions.js";
-import { get } from "../api.js";
+import { get, hasRole } from "../api.js";
+import { contentSection } from "../content/viewer.js";
 import { badge, buttons, element, heading, incompleteWarning, note, properties, section } from "../elements.js";
-import { capitalized, formatCount, formatRecipients, formatSender, formatSize, formatTime } from "../format.js";
+import {
+  capitalized, formatCount, formatRecipients, formatSender, formatSize, formatTime, localizeTimes,
+} from "../format.js";
 import { live } from "../live.js";
 import { queueActionPrompt } from "../queue-actions.js";
+import { queueWord } from "../states.js";
 
 /**
  * @typedef {{id: string, accepted: string, sender: string, recipients: string[], bytes: number, messageId: string,
- *   delivered: number, takeovers: number, uncertain: boolean, labels?: string[], message?: {state: string},
+ *   delivered: number, takeovers: number, uncertain: boolean, labels?: string[],
+ *   message?: import("./queue.js").QueuedMessage,
  *   silent: string[], events: {time: string, node: string, text: string, mark?: string}[]}} Trace
  * @typedef {{node: string, upstream: string, remote: string, attempt: number,
  *   lines: {from: string, text: string}[]}} Transaction
@@ -26,35 +31,54 @@ const USUAL_VERBS = ["retry", "hold", "redirect", "cancel", "bounce"];
 /**
  * The final states of a finished message's recipients.
  * @param {Trace} trace
+ * @param {{state: string}[]} mail Its rows in the history, which tell a bounce from an expiry or a cancellation.
  */
-async function outcomes(trace) {
+function outcomes(trace, mail) {
   const hasFailed = trace.events.some(event => event.mark === "failed");
   if (!hasFailed && trace.delivered === trace.recipients.length) return ["delivered"];
-  // The history tells a bounce from an expiry or a cancellation, but it may be turned off or lag behind.
-  /** @type {{mail: {state: string}[]}} */
-  const { mail } = await get("mail", { id: trace.id, limit: "10000" }).catch(() => ({ mail: [] }));
   const states = mail.map(row => row.state).filter(state => !["waiting", "deferred", "held"].includes(state));
-  return states.length > 0 ? [...new Set(states)].sort() : [hasFailed ? "failed" : "not delivered"];
+  return states.length > 0 ? [...new Set(states)].sort() : [hasFailed ? "bounced" : "not delivered"];
 }
 
-/** @param {string} id */
-async function history(id) {
-  /** @type {Trace} */
-  const trace = await get(`trace/${encodeURIComponent(id)}`);
+/** @param {Trace["events"][number]} event */
+function eventItem({ time, node, text, mark }) {
+  // The node writes this time of day in UTC, but without the Z.
+  const localized = text.replace(/, next try [\d:.]{12}$/, next => localizeTimes(`${next}Z`, time));
+  return element("li", {},
+    element("time", { datetime: time }, formatTime(time) + time.slice(19, 23)),
+    element("span", { class: "muted" }, node),
+    mark === "durable" ? element("p", { title: text }, "stored on disk")
+      : element("p", { class: EVENT_TONES[mark ?? ""] }, localized));
+}
+
+/** @param {Trace} trace */
+function history({ events }) {
+  return [section(heading("History"), element("ol", { class: "history" }, ...events.map(eventItem)))];
+}
+
+/** @param {Trace} trace */
+function contentNote({ message }) {
+  if (!message) return note("The content can be viewed only while a message is in the queue.");
+  return hasRole("operate") ? null : note("Viewing the content needs the role operate.");
+}
+
+/** @param {Trace} trace */
+async function summary(trace) {
+  // The history may be turned off or lag behind.
+  /** @type {{mail: import("./mail.js").MailRecord[]}} */
+  const { mail } = await get("mail", { id: trace.id, limit: "10000" }).catch(() => ({ mail: [] }));
   const state = trace.message?.state;
-  const states = state ? [state] : await outcomes(trace);
+  const states = state ? [queueWord(state)] : outcomes(trace, mail);
   const verbs = state ? VERBS_BY_STATE[state] ?? USUAL_VERBS : [];
-  const events = trace.events.map(event => element("li", {},
-    element("time", { datetime: event.time }, formatTime(event.time) + event.time.slice(19, 23)),
-    element("span", { class: "muted" }, event.node),
-    element("p", { class: EVENT_TONES[event.mark ?? ""] }, event.text)));
   return [
     incompleteWarning(trace),
     section(
       properties({
+        "Subject": mail[0]?.subject,
         "From": formatSender(trace.sender),
         "To": formatRecipients(trace.recipients),
         "State": element("span", {}, ...states.flatMap(one => [badge(one), " "])),
+        "Last reply": trace.message?.recipients.find(one => one.state !== "delivered" && one.lastReply)?.lastReply,
         "Delivered": `${trace.delivered} of ${trace.recipients.length}`,
         "Possible duplicate": trace.uncertain ? badge("yes") : null,
         "Takeovers": trace.takeovers > 0 ? formatCount(trace.takeovers) : null,
@@ -63,9 +87,9 @@ async function history(id) {
         "Message-ID": trace.messageId,
         "Labels": trace.labels?.join(", "),
       }),
+      contentNote(trace),
       buttons(...verbs.map(verb =>
         actionButton("operate", capitalized(verb), () => queueActionPrompt(verb, () => ({ ids: [trace.id] })))))),
-    section(heading("History (UTC)"), element("ol", { class: "history" }, ...events)),
   ];
 }
 
@@ -87,6 +111,17 @@ async function transcripts(id) {
 export function messagePage(_, id) {
   const transcript = element("details", { id: "transcript" }, element("summary", {}, "SMTP transcript"));
   transcript.addEventListener("toggle", () => transcript.append(live(() => transcripts(id))), { once: true });
-  // A trace reads the journals on every node, which is too much work to repeat at intervals.
-  return [live(() => history(id)), section(transcript)];
+  const content = element("div", {});
+  /** @type {Promise<Trace>} */
+  let latest;
+  async function load() {
+    latest = get(`trace/${encodeURIComponent(id)}`);
+    const trace = await latest;
+    if (!trace.message) content.replaceChildren();
+    else if (hasRole("operate") && !content.hasChildNodes()) content.append(contentSection(trace.id));
+    return summary(trace);
+  }
+  // A trace reads the journals on every node, which is too much work to repeat at intervals. Both regions share one,
+  // and the first shows its error.
+  return [live(load, 0), content, live(() => latest.then(history, () => [])), section(transcript)];
 }

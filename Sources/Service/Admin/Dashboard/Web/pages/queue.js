@@ -3,14 +3,16 @@
 import { actionButton, posting } from "../actions.js";
 import { get, hasRole } from "../api.js";
 import {
-  badge, buttons, element, heading, incompleteWarning, link, messageLink, note, pageURL, section, tabs, withDetail,
+  badge, buttons, element, heading, incompleteWarning, link, messageURL, note, pageURL, section, tabs, withDetail,
 } from "../elements.js";
+import { UPSTREAM, USER, usualAges } from "../filters.js";
 import {
   capitalized, countOf, formatCount, formatDuration, formatRecipients, formatSender, formatSize, formatTime,
 } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
 import { QUEUE_VERBS, queueActionPrompt } from "../queue-actions.js";
+import { queueWord } from "../states.js";
 import { latestStatus } from "../status.js";
 import { table } from "../table.js";
 
@@ -26,13 +28,13 @@ import { table } from "../table.js";
 const FIELDS = [
   { name: "to", label: "To", placeholder: "@example.net" },
   { name: "from", label: "From", placeholder: "@example.net" },
-  { name: "user", label: "User" },
-  { name: "upstream", label: "Upstream" },
+  USER,
+  UPSTREAM,
   {
-    name: "state", label: "State",
+    name: "state", label: "State", optionText: queueWord,
     options: ["", "due", "sending", "retrying", "waiting", "held", "scheduled", "cancelled", "unconfirmed"],
   },
-  { name: "olderThan", label: "Older than", placeholder: "2h" },
+  { name: "olderThan", label: "Older than", placeholder: "2h", choices: usualAges },
   { name: "uncertain", label: "Only uncertain", type: "checkbox" },
 ];
 const GROUPS = ["destination", "from", "upstream", "state", "reply"];
@@ -49,7 +51,10 @@ async function summary(by, filter) {
   const { rows, matched, counted } = await get("queue/summary", { by, ...filter });
   return [
     table("groups", rows.slice(0, SHOWN_GROUPS), [
-      { title: capitalized(by), layout: "text", value: row => withDetail(row.key, row.state) },
+      {
+        title: capitalized(by), layout: "text",
+        value: row => withDetail(by === "state" ? queueWord(row.key) : row.key, row.state),
+      },
       { title: "Messages", layout: "number", value: row => formatCount(row.messages) },
       { title: "Recipients", layout: "number", value: row => formatCount(row.recipients) },
       { title: "Size", layout: "number", value: row => formatSize(row.bytes) },
@@ -63,6 +68,12 @@ async function summary(by, filter) {
 /** @param {QueuedMessage} message */
 function unfinished({ recipients }) {
   return recipients.filter(({ state }) => !["delivered", "failed", "expired"].includes(state));
+}
+
+/** @param {QueuedMessage} message */
+function recipientsLink(message) {
+  const shown = unfinished(message).length > 0 ? unfinished(message) : message.recipients;
+  return link(formatRecipients(shown.map(({ address }) => address)), messageURL(message.id));
 }
 
 /** The listed messages, and the buttons that act on the selected ones or on all that match the filter. */
@@ -142,11 +153,10 @@ class MessageList {
       incompleteWarning(list),
       table("messages", messages, [
         { title: "Select", layout: "controls", value: row => hasRole("operate") ? this.checkbox(row) : null },
-        { title: "Message", value: row => messageLink(row.id) },
-        { title: "State", value: row => withDetail(badge(row.state), row.uncertain ? "uncertain" : "") },
+        { title: "To", value: recipientsLink },
+        { title: "State", value: row => withDetail(badge(queueWord(row.state)), row.uncertain ? "uncertain" : "") },
         { title: "Age", layout: "number", value: row => formatDuration(row.ageSeconds) },
         { title: "From", value: row => formatSender(row.sender) },
-        { title: "To", value: row => formatRecipients(unfinished(row).map(({ address }) => address)) },
         { title: "Last reply", layout: "text", value: row => unfinished(row).find(one => one.lastReply)?.lastReply },
       ], this.isFiltered ? "No queued message matches the filter." : "The queue is empty."),
       matched > messages.length
@@ -168,7 +178,7 @@ async function rules() {
   return [section(heading("Rules for future mail"), table("rules", found, [
     { title: "Mail", value: ruleSubject },
     { title: "Action", value: row => row.upstream ? `${row.action} to ${row.upstream}` : row.action },
-    { title: "Until (UTC)", layout: "nowrap", value: row => row.until ? formatTime(row.until) : "no end" },
+    { title: "Until", layout: "nowrap", value: row => row.until ? formatTime(row.until) : "no end" },
     { title: "By", value: row => row.by },
     { title: "Reason", layout: "text", value: row => row.reason },
     {

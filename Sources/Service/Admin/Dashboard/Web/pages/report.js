@@ -3,12 +3,14 @@
 import { get } from "../api.js";
 import { exportButton } from "../csv.js";
 import { heading, link, note, pageURL, section, tabs } from "../elements.js";
+import { PROVIDER, TAG, UPSTREAM, USER } from "../filters.js";
 import { capitalized, formatCount, formatDuration, formatPercent, formatTime } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
 import {
   COUNTS, RATES, dateRange, loadTimeline, periodTabs, recentPeriod, reportCSV, timelineSections,
 } from "../history.js";
 import { live } from "../live.js";
+import { reportWord } from "../states.js";
 import { table } from "../table.js";
 
 /**
@@ -21,16 +23,11 @@ const MAXIMUM_ROWS = 50;
 
 /** @type {import("../forms.js").Field[]} */
 const RANGE_FIELDS = [
-  { name: "first", label: "First day", type: "date" },
-  { name: "last", label: "Last day", type: "date" },
+  { name: "first", label: "First day (UTC)", type: "date" },
+  { name: "last", label: "Last day (UTC)", type: "date" },
   { name: "interval", label: "Interval", options: ["", "hour", "day", "month"], placeholder: "automatic" },
 ];
-const FILTER_FIELDS = [
-  { name: "provider", label: "Mailbox provider" },
-  { name: "upstream", label: "Upstream" },
-  { name: "user", label: "User" },
-  { name: "tag", label: "Tag" },
-];
+const FILTER_FIELDS = [PROVIDER, UPSTREAM, USER, TAG];
 
 /**
  * @param {DeliveryReport & {refused?: import("./sender.js").Refusal[]}} report
@@ -51,9 +48,9 @@ function groupSections(report, by) {
       link(formatCount(uncertain), pageURL("mail", { uncertain: "on", since: report.since }))) : null,
     section(
       heading(`Recipients by ${by}`, exportButton(`recipients-by-${by}`, () => reportCSV(by, report.rows))),
-      table("totals", rows, [key, ...counts.map(name => number(name, row => formatCount(row[name])))],
+      table("totals", rows, [key, ...counts.map(name => number(reportWord(name), row => formatCount(row[name])))],
         "No mail in this period."),
-      note(`Since ${formatTime(report.since)} UTC.`, report.rows.length > rows.length
+      note(`Since ${formatTime(report.since)}.`, report.rows.length > rows.length
         ? ` These are the largest ${rows.length} rows. The export has all ${formatCount(report.rows.length)}.`
         : null)),
     by === "cause" || rows.length === 0 ? null : section(heading(`Rates by ${by}`), table("rates", rows, [

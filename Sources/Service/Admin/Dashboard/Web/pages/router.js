@@ -5,6 +5,7 @@ import { errorText, get } from "../api.js";
 import {
   badge, element, heading, incompleteWarning, meter, note, properties, section, upstreamState, warning, withDetail,
 } from "../elements.js";
+import { USER } from "../filters.js";
 import { formatCount, formatDecimal, formatDuration, formatPercent, formatTime } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
@@ -28,7 +29,7 @@ const BUSIEST_PROVIDERS = 20;
 const EXPLAIN_FIELDS = [
   { name: "to", label: "Recipient", required: true },
   { name: "from", label: "Sender (optional)" },
-  { name: "user", label: "User (optional)" },
+  { ...USER, label: "User (optional)", placeholder: undefined },
 ];
 
 /** @param {string} upstream */
@@ -78,7 +79,7 @@ async function upstreamSections() {
         { title: "Share", layout: "number", value: row => formatPercent(row.share) },
         { title: "Target", layout: "number", value: row => formatPercent(row.wantedShare) },
         { title: "Reputation", layout: "number", value: row => formatCount(row.trust) },
-        { title: "Sent/s", layout: "number", value: row => formatDecimal(row.sentPerSecond) },
+        { title: "Delivered/s", layout: "number", value: row => formatDecimal(row.sentPerSecond) },
         { title: "Connections", layout: "number", value: row => `${row.connections}/${row.maximumConnections}` },
         { title: "4xx", layout: "number", value: row => formatPercent(row.transientShare) },
         { title: "5xx", layout: "number", value: row => formatPercent(row.permanentShare) },
@@ -198,7 +199,7 @@ async function providerSections() {
     section(
       heading("Upstreams by mailbox provider"),
       matrix(upstreams),
-      note(reports[0] ? `Shares of the recipients delivered since ${formatTime(reports[0].since)} UTC. ` : null,
+      note(reports[0] ? `Shares of the recipients delivered since ${formatTime(reports[0].since)}. ` : null,
         "Reputation is the current score from 0 to 100.")),
     blocksSection(upstreams),
   ];
@@ -213,7 +214,7 @@ async function explanation(message) {
       "Next upstream": found.next ?? "none is usable now",
       "Provider": found.provider,
       "Route": found.route === "none" ? "no route matches, so all upstreams are used" : found.route,
-      "Route opens": found.opensAt && `${formatTime(found.opensAt)} UTC`,
+      "Route opens": found.opensAt && formatTime(found.opensAt),
       "Rewrite": found.rewrite,
       "Mail hosts": found.mailHosts?.join("; "),
     }),

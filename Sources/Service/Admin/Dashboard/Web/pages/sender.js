@@ -4,6 +4,7 @@ import { actionButton, copyable, posting, shownOnce } from "../actions.js";
 import { get, post } from "../api.js";
 import { badge, buttons, heading, link, note, pageURL, properties, section, warning, withDetail } from "../elements.js";
 import { countOf, formatCount, formatSender, formatTime } from "../format.js";
+import { splitList } from "../forms.js";
 import { loadTimeline, periodTabs, recentPeriod, timelineSections } from "../history.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
@@ -33,13 +34,61 @@ export function hourlyLimit({ messagesPerHour, recipientsPerHour }) {
 /** @param {Refusal[]} [refused] */
 export function refusalSection(refused = []) {
   return section(heading("Refused mail, newest first"), table("refused", refused, [
-    { title: "Last (UTC)", layout: "nowrap", value: row => formatTime(row.at) },
+    { title: "Last", layout: "nowrap", value: row => formatTime(row.at) },
     { title: "Times", layout: "number", value: row => formatCount(row.count) },
     { title: "Sender", value: row => row.user ? withDetail(senderLink(row.user), row.client) : row.client },
     { title: "From", value: row => row.sender === undefined ? null : formatSender(row.sender) },
     { title: "To", value: row => row.recipient },
     { title: "Reply", layout: "text", value: row => row.reply },
   ], "No refused mail."));
+}
+
+/** @type {import("../forms.js").Field[]} */
+export const PERMISSION_FIELDS = [
+  { name: "senders", label: "May send as", hint: "A list of addresses or domains, or * for any.", required: true },
+  { name: "messagesPerHour", label: "Messages per hour (optional)", type: "number" },
+  { name: "recipientsPerHour", label: "Recipients per hour (optional)", type: "number" },
+];
+const SETTING_FIELDS = [
+  ...PERMISSION_FIELDS,
+  { name: "networks", label: "Networks (optional)", hint: "Where it may connect from, such as 10.0.0.0/8." },
+  { name: "priority", label: "Priority", options: ["default", "low", "normal", "high"] },
+  { name: "tracking", label: "Tracking", options: ["default", "all", "opens", "clicks", "none"] },
+];
+
+/**
+ * @param {string} kind
+ * @param {Account} account
+ */
+function editButton(kind, account) {
+  const { name } = account;
+  /** @type {Record<string, unknown>} */
+  const current = { ...account, senders: account.senders.join(", "), networks: account.networks?.join(", ") };
+  return actionButton("administer", "Edit", () => ({
+    title: `Edit the ${kind} ${name}`,
+    fields: SETTING_FIELDS.map(one => ({ ...one, value: String(current[one.name] ?? "") })),
+    confirm: "Save",
+    // These defaults remove a restriction whose field was emptied.
+    async submit({ senders, networks = "*", messagesPerHour = "0", recipientsPerHour = "0", ...values }) {
+      // The request would create the account again, if somebody had removed it in the meantime.
+      if ((await accountsNamed(kind, name)).length === 0) throw new Error(`The ${kind} ${name} has been removed.`);
+      await post(`${kind}s`, {
+        ...values, name, replace: true, senders: splitList(senders), networks: splitList(networks),
+        messagesPerHour: Number(messagesPerHour), recipientsPerHour: Number(recipientsPerHour),
+      });
+      return { text: `Saved the ${kind} ${name}.` };
+    },
+  }), `${kind} ${name}`);
+}
+
+/**
+ * @param {string} kind
+ * @param {string} name
+ */
+async function accountsNamed(kind, name) {
+  /** @type {Account[]} */
+  const all = (await get(`${kind}s`))[`${kind}s`];
+  return all.filter(account => account.name === name);
 }
 
 /**
@@ -76,11 +125,9 @@ function rotationButtons(kind, { name, secrets }) {
  * @param {string} name
  */
 async function credential(kind, name) {
-  /** @type {Account[]} */
-  const all = (await get(`${kind}s`))[`${kind}s`];
-  return all.filter(account => account.name === name).map(account => section(
+  return (await accountsNamed(kind, name)).map(account => section(
     heading(kind === "key" ? "API key" : "SMTP user",
-      ...(account.source === "file" ? [] : rotationButtons(kind, account))),
+      ...(account.source === "file" ? [] : [editButton(kind, account), ...rotationButtons(kind, account)])),
     properties({
       "May send as": account.senders.join(", "),
       "Hourly limit": hourlyLimit(account),
@@ -91,8 +138,8 @@ async function credential(kind, name) {
     }),
     table(`${kind}-secrets`, account.secrets, [
       { title: "Secret", value: row => badge(row.state, row.state === "current" ? "good" : undefined) },
-      { title: "Expires (UTC)", layout: "nowrap", value: row => row.expires ? formatTime(row.expires) : "never" },
-      { title: "Last used (UTC)", layout: "nowrap", value: row => row.lastUsed && formatTime(row.lastUsed) },
+      { title: "Expires", layout: "nowrap", value: row => row.expires ? formatTime(row.expires) : "never" },
+      { title: "Last used", layout: "nowrap", value: row => row.lastUsed && formatTime(row.lastUsed) },
       { title: "From", value: row => row.lastClient },
     ])));
 }
@@ -122,7 +169,7 @@ async function state(name) {
   return [section(
     heading(name, action),
     rule ? warning(`Suspended by ${rule.by}: new mail is ${rule.action === "hold" ? "held" : "rejected"}.`) : null,
-    buttons(...Object.entries({ mail: "Sent mail", queue: "Queued mail", report: "Full report" })
+    buttons(...Object.entries({ mail: "Its mail", queue: "Queued mail", report: "Full report" })
       .map(([page, text]) => link(text, pageURL(page, { user: name })))))];
 }
 

@@ -3,8 +3,8 @@
 import { actionButton } from "../actions.js";
 import { get, post } from "../api.js";
 import { exportButton } from "../csv.js";
-import { element, heading, link, note, pageURL, section } from "../elements.js";
-import { countOf, formatDate, formatTime } from "../format.js";
+import { element, heading, link, note, pageURL, section, tabs } from "../elements.js";
+import { capitalized, countOf, formatDate, formatTime } from "../format.js";
 import { filterForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
@@ -109,7 +109,7 @@ async function load(filter, cursors) {
       { title: "Address", value: row => row.address },
       { title: "Cause", value: row => row.cause },
       { title: "Reason", layout: "text", value: row => row.reason },
-      { title: "Added (UTC)", layout: "nowrap", value: row => formatTime(row.at) },
+      { title: "Added", layout: "nowrap", value: row => formatTime(row.at) },
       { title: "By", value: row => row.upstream ?? row.by },
       { title: "Expires", layout: "nowrap", value: row => row.until ? formatDate(row.until) : "never" },
       { title: "Actions", layout: "controls", value: removeButton },
@@ -120,10 +120,17 @@ async function load(filter, cursors) {
       next === undefined ? null : pageLink("Next", [...cursors, next])))];
 }
 
+/** @param {"suppressions" | "unsubscribes"} current */
+export function blockListTabs(current) {
+  return tabs("Show", ["suppressions", "unsubscribes"].map(page =>
+    ({ text: capitalized(page), url: pageURL(page), isCurrent: page === current })));
+}
+
 /** @type {import("../elements.js").Page} */
 export function suppressionsPage(parameters) {
   const filter = valuesIn(parameters, FIELDS);
   return [
+    blockListTabs("suppressions"),
     section(filterForm("suppressions", FIELDS, filter, "Search")),
     live(() => load(filter, parameters.getAll("after"))),
   ];

@@ -7,7 +7,7 @@ import { formatCount, formatDate, formatTime } from "../format.js";
 import { filterForm, splitList } from "../forms.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
-import { hourlyLimit, senderLink } from "./sender.js";
+import { PERMISSION_FIELDS, hourlyLimit, senderLink } from "./sender.js";
 
 /**
  * @typedef {import("../actions.js").Prompt} Prompt
@@ -21,12 +21,7 @@ import { hourlyLimit, senderLink } from "./sender.js";
 const SHOWN = 100;
 
 /** @type {import("../forms.js").Field[]} */
-const ACCOUNT_FIELDS = [
-  { name: "name", label: "Name", required: true },
-  { name: "senders", label: "May send as", hint: "A list of addresses or domains, or * for any.", required: true },
-  { name: "messagesPerHour", label: "Messages per hour (optional)", type: "number" },
-  { name: "recipientsPerHour", label: "Recipients per hour (optional)", type: "number" },
-];
+const ACCOUNT_FIELDS = [{ name: "name", label: "Name", required: true }, ...PERMISSION_FIELDS];
 
 /** @type {import("../table.js").Column<Account>[]} */
 const ACCOUNT_COLUMNS = [
@@ -151,7 +146,7 @@ async function bans() {
   return [table("bans", found.bans, [
     { title: "Address", value: row => row.address },
     { title: "Reason", layout: "text", value: row => row.reason },
-    { title: "Until (UTC)", layout: "nowrap", value: row => formatTime(row.until) },
+    { title: "Until", layout: "nowrap", value: row => formatTime(row.until) },
     {
       title: "Actions", layout: "controls",
       value: ({ address }) => actionButton("operate", "Lift", () => ({

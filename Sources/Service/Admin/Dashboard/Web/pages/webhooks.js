@@ -1,15 +1,20 @@
-// Webhooks: their backlogs and errors, and adding, testing, replaying and removing them.
+// Webhooks: their backlogs and recent requests, and adding, testing, replaying and removing them.
 
 import { actionButton, copyable, posting, shownOnce } from "../actions.js";
-import { get, post } from "../api.js";
-import { badge, buttons, element, heading, note, properties, section } from "../elements.js";
-import { formatCount, formatTime } from "../format.js";
+import { errorText, get, post } from "../api.js";
+import {
+  badge, buttons, element, heading, incompleteWarning, link, messageURL, note, properties, section,
+} from "../elements.js";
+import { formatCount, formatDuration, formatTime } from "../format.js";
 import { splitList } from "../forms.js";
 import { live } from "../live.js";
+import { table } from "../table.js";
 
 /**
  * @typedef {{name: string, url: string, format: string, users: string[], events: string[], delivered: number,
  *   waiting: number, dropped: number, failingSince?: string, lastError?: string}} Webhook
+ * @typedef {{time: string, node: string, seconds: number, events: number, kinds: string[], message?: string,
+ *   error?: string}} SentRequest
  */
 
 /** @returns {import("../actions.js").Prompt} */
@@ -62,26 +67,52 @@ function actions(name) {
   ];
 }
 
+/** @param {SentRequest} request */
+function eventsCell({ events, kinds, message }) {
+  if (!message) return `${kinds[0]} (test)`;
+  return events === 1 ? link(kinds[0], messageURL(message)) : `${formatCount(events)} events: ${kinds.join(", ")}`;
+}
+
+/** @param {string} name */
+async function recentRequests(name) {
+  /** @type {{requests: SentRequest[], silent: string[]}} */
+  const found = await get(`webhooks/${encodeURIComponent(name)}/requests`);
+  return [
+    incompleteWarning(found),
+    table(`requests-${name}`, found.requests, [
+      { title: "Time", layout: "nowrap", value: row => formatTime(row.time) },
+      { title: "Events", value: eventsCell },
+      { title: "Result", value: row => badge(row.error ?? "accepted", row.error ? "bad" : "good") },
+      { title: "Duration", layout: "number", value: row => formatDuration(row.seconds) },
+      { title: "Node", value: row => row.node },
+    ], "None since the nodes started."),
+  ];
+}
+
 /** @param {Webhook} webhook */
-function webhookSection({ name, url, format, users, events, delivered, waiting, dropped, failingSince, lastError }) {
+async function webhookSection(webhook) {
+  const { name, url, format, users, events, delivered, waiting, dropped, failingSince, lastError } = webhook;
+  const requests = await recentRequests(name).catch(error => [note(errorText(error))]);
   return element("section", { class: "webhook" },
     heading(name, ...actions(name)),
     properties({
       "State": badge(failingSince ? "failing" : "active"),
-      "Failing since": failingSince && `${formatTime(failingSince)} UTC`,
+      "Failing since": failingSince && formatTime(failingSince),
       "Last error": lastError,
       "URL": url,
       "Format": format,
       "Mail of": users.join(", ") || "all users",
       "Events": events.join(", "),
       "Totals": `${formatCount(delivered)} delivered, ${formatCount(waiting)} waiting, ${formatCount(dropped)} dropped`,
-    }));
+    }),
+    element("h3", {}, "Recent requests"),
+    ...requests);
 }
 
 async function load() {
   /** @type {{webhooks: Webhook[]}} */
   const { webhooks } = await get("webhooks");
-  return webhooks.length > 0 ? webhooks.map(webhookSection) : [section(note("There are no webhooks."))];
+  return webhooks.length > 0 ? Promise.all(webhooks.map(webhookSection)) : [section(note("There are no webhooks."))];
 }
 
 /** @type {import("../elements.js").Page} */

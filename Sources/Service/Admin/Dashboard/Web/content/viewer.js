@@ -1,0 +1,129 @@
+// Shows the content of a message or a template: a preview, its texts, and a message's header and attachments.
+
+import { errorText, getFile } from "../api.js";
+import { button, element, heading, note, notify, properties, saveFile, setChildren, warning } from "../elements.js";
+import { formatSize } from "../format.js";
+import { fitTables, table } from "../table.js";
+import { decodeCharset, decodeField, decodePercents, toBytes } from "./encodings.js";
+import { parseMessage } from "./mime.js";
+import { previewFrame } from "./preview.js";
+
+/**
+ * @typedef {import("../elements.js").Child} Child
+ * @typedef {import("./mime.js").Entity} Entity
+ */
+
+// More would make the browser hang.
+const MAXIMUM_TEXT = 200000, MAXIMUM_HTML = 1000000, MAXIMUM_TAGS = 10000, MAXIMUM_IMAGE_BYTES = 10000000;
+const SUMMARY_FIELDS = ["Subject", "From", "To", "Cc", "Reply-To"];
+const TRUNCATED = "This is only the beginning, because the content is very long.";
+
+/** @param {string} text */
+export function textView(text) {
+  return [
+    text.length > MAXIMUM_TEXT ? warning(TRUNCATED) : null,
+    element("pre", { class: "source", tabindex: "0" }, text.slice(0, MAXIMUM_TEXT)),
+  ];
+}
+
+/**
+ * @param {Entity[]} attachments
+ * @returns {import("./preview.js").ImageSource}
+ */
+function attachedImages(attachments) {
+  const parts = new Map(attachments.map(part => [part.contentID, part]));
+  // The HTML may show one large image thousands of times.
+  let room = MAXIMUM_IMAGE_BYTES;
+  return contentID => {
+    const part = parts.get(decodePercents(contentID));
+    if (!part || part.body.length > room) return undefined;
+    room -= part.body.length;
+    return `data:${part.type};base64,${btoa(part.content())}`;
+  };
+}
+
+/**
+ * @param {string} html
+ * @param {Entity[]} attachments
+ */
+function htmlView(html, attachments) {
+  const shown = html.slice(0, MAXIMUM_HTML).split("<", MAXIMUM_TAGS).join("<");
+  return [
+    shown.length < html.length ? warning(TRUNCATED) : null,
+    previewFrame(shown, attachedImages(attachments)),
+    note("Remote images, scripts and links are turned off. Point at a link to see its address."),
+  ];
+}
+
+/**
+ * Buttons that switch between the forms of the content. Keep it outside a live region.
+ * @param {{html?: string, text?: string, header?: string}} content
+ * @param {Entity[]} attachments
+ */
+export function contentViewer({ html, text, header }, attachments = []) {
+  /** @type {Record<string, () => Child[]>} */
+  const views = {
+    ...html && { "Preview": () => htmlView(html, attachments) },
+    ...text && { "Text": () => textView(text) },
+    ...html && { "HTML source": () => textView(html) },
+    ...header && { "Headers": () => textView(header) },
+  };
+  const panel = element("div", {});
+  const switches = Object.entries(views).map(([label, view]) => button(label, () => {
+    for (const one of switches) one.ariaPressed = String(one.textContent === label);
+    setChildren(panel, view());
+  }));
+  switches[0]?.click();
+  return element("div", { class: "viewer" }, element("div", { class: "tabs" }, ...switches), panel);
+}
+
+/** @param {Entity[]} attachments */
+function attachmentTable(attachments) {
+  const rows = attachments.map((part, index) => ({ part, name: part.fileName || `part-${index + 1}` }));
+  return table("attachments", rows, [
+    { title: "Attachment", value: row => row.name },
+    { title: "Type", value: row => row.part.type },
+    { title: "Size", layout: "number", value: row => formatSize(row.part.content().length) },
+    {
+      title: "Actions", layout: "controls",
+      value: ({ part, name }) =>
+        button("Download", () => saveFile(name, [toBytes(part.content())]), { "aria-label": `Download ${name}` }),
+    },
+  ]);
+}
+
+/**
+ * @param {string} id
+ * @param {Uint8Array} bytes
+ */
+function messageContent(id, bytes) {
+  const { root, text, html, attachments, hasMoreParts } = parseMessage(bytes);
+  return [
+    heading("Content", button("Download message", () => saveFile(`${id}.eml`, [bytes]))),
+    properties(Object.fromEntries(SUMMARY_FIELDS.map(name => [name, decodeField(root.field(name))]))),
+    hasMoreParts ? warning("The message has too many parts to show. The download has all of them.") : null,
+    contentViewer({ html, text, header: decodeCharset(root.header) }, attachments),
+    attachments.length > 0 ? attachmentTable(attachments) : null,
+  ];
+}
+
+/**
+ * Loads the content only on request, because that is audited.
+ * @param {string} id
+ */
+export function contentSection(id) {
+  const show = button("Show content", async () => {
+    show.disabled = true;
+    try {
+      setChildren(result, messageContent(id, await getFile(`queue/${encodeURIComponent(id)}/raw`)));
+      fitTables();
+      result.focus();
+    } catch (error) {
+      notify(errorText(error), "bad");
+      show.disabled = false;
+    }
+  });
+  const result = element("section", { id: "content", tabindex: "-1" }, heading("Content", show),
+    note("Headers, text, a preview, attachments and a download. The audit log records that you viewed them."));
+  return result;
+}

@@ -1,0 +1,41 @@
+// Filter fields that offer the cluster's own names.
+
+import { get } from "./api.js";
+import { latestStatus } from "./status.js";
+
+/** @typedef {import("./forms.js").Field} Field */
+
+/**
+ * The values that mail had in a recent period, the most frequent first.
+ * @param {string} by
+ * @param {string} since
+ */
+export async function recentValues(by, since) {
+  /** @type {import("./history.js").DeliveryReport} */
+  const { rows } = await get("report", { by, since });
+  return rows.map(row => row.key).filter(Boolean);
+}
+
+async function userNames() {
+  const [{ keys }, { users }] = await Promise.all([get("keys"), get("users")]);
+  return [...keys, ...users].map(({ name }) => name).sort();
+}
+
+async function upstreamNames() {
+  return (await latestStatus()).upstreams.map(({ name }) => name);
+}
+
+/** @type {Field} */
+export const UPSTREAM = { name: "upstream", label: "Upstream", options: [""], choices: upstreamNames };
+/** @type {Field} Also takes free text, because the history outlives users. */
+export const USER = { name: "user", label: "User or key", placeholder: "any", choices: userNames };
+/** @type {Field} */
+export const TAG = { name: "tag", label: "Tag", placeholder: "any", choices: () => recentValues("tag", "1d") };
+/** @type {Field} */
+export const PROVIDER = {
+  name: "provider", label: "Mailbox provider", placeholder: "any", choices: () => recentValues("provider", "30d"),
+};
+
+export async function usualAges() {
+  return ["15m", "1h", "6h", "1d", "7d", "30d"];
+}

@@ -94,7 +94,7 @@ struct OpenDKIM {
     func keys() -> [JSON] {
         var converted: [(key: Key, file: String, signsSubdomains: Bool)] = []
         for (pattern, key) in signers() {
-            func note(_ text: String) { converter.addDifference("OpenDKIM's key for \(pattern)", text) }
+            func addDifference(_ text: String) { converter.addDifference("OpenDKIM's key for \(pattern)", text) }
             let isOwn = Glob(pattern).matches("*@\(key.domain)".utf8)
             let isBelow = pattern.hasSuffix("." + key.domain) || Glob(pattern).matches("*@*.\(key.domain)".utf8)
             do throws(ImportFailure) {
@@ -114,12 +114,12 @@ struct OpenDKIM {
                     converted.append((key, file, isBelow))
                 }
                 if !isOwn || !pattern.hasSuffix(key.domain) {
-                    note(
+                    addDifference(
                         "now signs for \(key.domain)\(isBelow ? " and all its subdomains" : ""), and for no other domain"
                     )
                 }
             } catch {
-                note("not converted: \(error.text)")
+                addDifference("not converted: \(error.text)")
             }
         }
         if converted.isEmpty { converter.addDifference("OpenDKIM", "no key was converted, so mail is not signed") }

@@ -14,7 +14,7 @@ struct RuleProblems {
         // List the newest holds first, so that each new hold is within the limit and causes an alert.
         var problems = Array(
             rules.sorted { $0.at > $1.at }.compactMap(heldSender).prefix(5 * RuleProblems.maximumListed))
-        problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(told)
+        problems += rules.filter { $0.sender == nil }.prefix(RuleProblems.maximumListed).map(describe)
         let rest = rules.count - problems.count
         if rest > 0 {
             problems.append(

@@ -62,7 +62,7 @@ package final class AlertWatch: Sendable {
             }
             let status = await status()
             var planned: [String: Duration] = [:]
-            for node in others where node.says("stopping") != nil { planned[node.name] = .minutes(5) }
+            for node in others where node.gossipText("stopping") != nil { planned[node.name] = .minutes(5) }
             for name in status.drainedNodes where status.nodes.contains(where: { $0.name == name }) {
                 planned[name] = .hours(4)
             }

@@ -80,12 +80,12 @@ extension Simulation {
             $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
         }
         guard !holders.isEmpty else { return }
-        let claim = MatchedReport(report.event, message: id, recipient: position, journal: journal, mayResend: true)
+        let matched = MatchedReport(report.event, message: id, recipient: position, journal: journal, mayResend: true)
         let first = random.pick(holders)
-        let owner = first.node?.owner(deciding: claim) ?? first.name
+        let owner = first.node?.owner(deciding: matched) ?? first.name
         guard let machine = holders.first(where: { $0.name == owner }) else { return }
-        machine.claims.insert(ticket)
-        feed(machine, .report(ticket, claim))
+        machine.reportTickets.insert(ticket)
+        feed(machine, .report(ticket, matched))
     }
 
     func reportAnswered(_ ticket: Ticket, _ verdict: KeptVerdict) {

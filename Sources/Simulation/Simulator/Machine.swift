@@ -44,7 +44,7 @@ final class Machine {
     var process = 0
     var incarnation: UInt64 = 0
     /// The tickets of the upstream reports (`LateReport`) that the node is processing.
-    var claims: Set<Ticket> = []
+    var reportTickets: Set<Ticket> = []
     /// The cluster versions that the installed build can read. A change takes effect at the next start.
     var build = VersionGate.readable
     /// The cluster versions that the running build can read.

@@ -39,7 +39,7 @@ extension Simulation {
 
     func commandAnswered(_ ticket: Ticket, _ answer: CommandAnswer, _ machine: Machine) {
         if ticket.isNodesOwn { return }
-        if machine.claims.remove(ticket) != nil { return reportAnswered(ticket, KeptVerdict(answer)) }
+        if machine.reportTickets.remove(ticket) != nil { return reportAnswered(ticket, KeptVerdict(answer)) }
         guard let command = machine.commands.removeValue(forKey: ticket) else {
             return fail("a command is answered twice")
         }

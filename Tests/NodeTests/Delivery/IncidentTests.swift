@@ -5,19 +5,20 @@ import SMTP
 import TestSupport
 import Testing
 
-private let failure = told(451, "4.3.0", "Temporary service failure", at: .finalDot)
-private let disabled = told(554, "5.7.1", "Disabled by user from the control panel", at: .finalDot)
+private let failure = upstreamResult(451, "4.3.0", "Temporary service failure", at: .finalDot)
+private let disabled = upstreamResult(554, "5.7.1", "Disabled by user from the control panel", at: .finalDot)
 
 @Suite("An upstream that is failing but not down", .timeLimited)
 struct IncidentTests: TwoTiers {
     @Test(
         "a failure that does not clearly concern the recipient goes to the fallback",
         arguments: [
-            failure, disabled, told(451, "4.3.0", "Temporary lookup failure", at: .rcpt),
-            told(454, "", "Daily message quota exceeded", at: .finalDot),
-            told(550, "5.4.5", "Daily sending limit exceeded", at: .data),
-            told(450, "4.1.2", "Recipient address rejected: Domain not found", at: .rcpt),
-            told(550, "", "Account disabled", at: .rcpt), told(552, "5.3.4", "Message too big", at: .finalDot),
+            failure, disabled, upstreamResult(451, "4.3.0", "Temporary lookup failure", at: .rcpt),
+            upstreamResult(454, "", "Daily message quota exceeded", at: .finalDot),
+            upstreamResult(550, "5.4.5", "Daily sending limit exceeded", at: .data),
+            upstreamResult(450, "4.1.2", "Recipient address rejected: Domain not found", at: .rcpt),
+            upstreamResult(550, "", "Account disabled", at: .rcpt),
+            upstreamResult(552, "5.3.4", "Message too big", at: .finalDot),
         ])
     func failsOver(reply: UpstreamResult) throws {
         let probe = tiers()
@@ -28,11 +29,13 @@ struct IncidentTests: TwoTiers {
     @Test(
         "a reply about the recipient, and greylisting, are not routed around",
         arguments: [
-            told(550, "5.1.1", "The mailbox does not exist", at: .rcpt), told(550, "", "No such user here", at: .rcpt),
-            told(452, "4.2.2", "The recipient is over quota", at: .rcpt),
-            told(550, "5.1.2", "Domain not found", at: .rcpt), told(450, "4.2.0", "Greylisted", at: .rcpt),
-            told(550, "5.7.703", "Messages to this address are blocked by your organization", at: .finalDot),
-            told(554, "5.7.1", "recipient address was suppressed due to customer policy", at: .rcpt),
+            upstreamResult(550, "5.1.1", "The mailbox does not exist", at: .rcpt),
+            upstreamResult(550, "", "No such user here", at: .rcpt),
+            upstreamResult(452, "4.2.2", "The recipient is over quota", at: .rcpt),
+            upstreamResult(550, "5.1.2", "Domain not found", at: .rcpt),
+            upstreamResult(450, "4.2.0", "Greylisted", at: .rcpt),
+            upstreamResult(550, "5.7.703", "Messages to this address are blocked by your organization", at: .finalDot),
+            upstreamResult(554, "5.7.1", "recipient address was suppressed due to customer policy", at: .rcpt),
         ])
     func stays(reply: UpstreamResult) throws {
         let probe = tiers()
@@ -73,8 +76,8 @@ struct IncidentTests: TwoTiers {
         for number in 0..<25 { try send(probe, to: "ann@firm\(number).example", main: failure, spare: failure) }
         let id = probe.submit(from: "shop@a.example", to: "ann@last.example", "bob@last.example").id
         while let wanted = probe.wanted.first { try probe.connect(wanted) }
-        let lookup = told(451, "4.3.0", "Temporary lookup failure", at: .rcpt)
-        probe.end(try probe.transaction(of: id), lookup, told(550, "5.7.1", "Rejected", at: .rcpt))
+        let lookup = upstreamResult(451, "4.3.0", "Temporary lookup failure", at: .rcpt)
+        probe.end(try probe.transaction(of: id), lookup, upstreamResult(550, "5.7.1", "Rejected", at: .rcpt))
         #expect(probe.results(id) == ["deferred", "deferred"])
     }
 
@@ -96,7 +99,7 @@ struct IncidentTests: TwoTiers {
     @Test("a fallback that sees only the mail that both reject has no bounce storm")
     func noStormAtFallback() throws {
         let probe = tiers()
-        let rejection = told(550, "5.7.1", "Rejected", at: .rcpt)
+        let rejection = upstreamResult(550, "5.7.1", "Rejected", at: .rcpt)
         for number in 0..<60 {
             for _ in 0..<2 { try send(probe, to: "ann@firm\(number).example", main: .delivered) }
             try send(probe, to: "bob@firm\(number).example", main: rejection, spare: rejection)
@@ -168,7 +171,7 @@ struct IncidentTests: TwoTiers {
     @Test("deferred and parked mail leaves as soon as the fallback returns", arguments: [false, true])
     func fallbackReturns(wasDisabled: Bool) throws {
         let probe = tiers()
-        let deferral = told(451, "4.3.0", "Temporary lookup failure", at: .rcpt)
+        let deferral = upstreamResult(451, "4.3.0", "Temporary lookup failure", at: .rcpt)
         func run(for seconds: Int, isSpareUp: Bool) throws {
             for _ in 0..<seconds * 10 {
                 while let name = probe.wanted.first {

@@ -7,9 +7,9 @@ import Testing
 
 @Suite("What must not move mail", .timeLimited)
 struct RestraintTests: TwoTiers {
-    private let virus = told(550, "5.7.1", "Virus found", at: .finalDot)
-    private let spam = told(554, "5.7.1", "Message rejected as spam", at: .finalDot)
-    private let deferral = told(451, "4.3.0", "Temporary service failure", at: .finalDot)
+    private let virus = upstreamResult(550, "5.7.1", "Virus found", at: .finalDot)
+    private let spam = upstreamResult(554, "5.7.1", "Message rejected as spam", at: .finalDot)
+    private let deferral = upstreamResult(451, "4.3.0", "Temporary service failure", at: .finalDot)
 
     @Test("a run of viruses bounces, and status names their sender")
     func viruses() throws {
@@ -34,7 +34,7 @@ struct RestraintTests: TwoTiers {
         let probe = tiers()
         let id = probe.submit(to: "ann@firm.example", "bob@firm.example").id
         try probe.connect("main")
-        probe.end(try probe.transaction(), told(451, "4.3.0", "Temporary lookup failure", at: .rcpt), virus)
+        probe.end(try probe.transaction(), upstreamResult(451, "4.3.0", "Temporary lookup failure", at: .rcpt), virus)
         #expect(probe.results(id) == ["bounced", "bounced"] && probe.wanted.isEmpty)
     }
 
@@ -50,7 +50,7 @@ struct RestraintTests: TwoTiers {
     @Test("an authoritative filter's verdict on the content suppresses nobody")
     func noSuppression() throws {
         let probe = tiers { $0.upstreams[0].isAuthoritative = true }
-        let blocked = told(
+        let blocked = upstreamResult(
             550, "", "permanent failure for one or more recipients (ann@firm.example:blocked)", at: .finalDot)
         for _ in 0..<3 { try send(probe, to: "ann@firm.example", main: blocked) }
         probe.advance(.seconds(2))
@@ -96,7 +96,9 @@ struct RestraintTests: TwoTiers {
     func narrow(text: String, domain: String, otherSender: String, otherDomain: String) throws {
         let probe = tiers()
         try send(probe, from: otherSender, to: "bob@\(otherDomain)", main: .delivered)
-        for _ in 0..<30 { try send(probe, to: "ann@\(domain)", main: told(554, "5.7.1", text, at: .finalDot)) }
+        for _ in 0..<30 {
+            try send(probe, to: "ann@\(domain)", main: upstreamResult(554, "5.7.1", text, at: .finalDot))
+        }
         #expect(probe.status.upstreams[1].sent == 30 && !probe.problems.contains("upstream-blocked"))
         #expect(probe.status.upstreams[0].trust == 100)
         #expect(try send(probe, from: otherSender, to: "bob@\(otherDomain)", main: .delivered) == ["main"])
@@ -110,7 +112,9 @@ struct RestraintTests: TwoTiers {
             probe.status.problems.map(\.automaticAction) == ["uses one connection to main until it accepts a message"])
         for number in 0..<60 {
             #expect(
-                try send(probe, to: "ann@firm\(number).example", main: told(550, "5.7.1", "Rejected", at: .finalDot))
+                try send(
+                    probe, to: "ann@firm\(number).example",
+                    main: upstreamResult(550, "5.7.1", "Rejected", at: .finalDot))
                     == ["main"])
         }
         #expect(probe.status.upstreams[0].failed == 50 && probe.status.queue.held == 10)

@@ -27,7 +27,7 @@ struct SiteTests {
         return probe
     }
 
-    private func told(_ line: String, at stage: Stage = .rcpt) -> UpstreamResult {
+    private func upstreamResult(_ line: String, at stage: Stage = .rcpt) -> UpstreamResult {
         let words = line.split(separator: " ", maxSplits: 2)
         let reply = Reply(Int(words[0]) ?? 0, EnhancedCode(leading: Array(words[1].utf8)), text: Array(words[2].utf8))
         return UpstreamResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
@@ -128,8 +128,8 @@ struct SiteTests {
         let probe = probe(hasFallback: true)
         let id = probe.submit(to: "a@one.example", "b@one.example", "c@one.example").id
         try probe.connect(for: "one.example")
-        probe.end(try probe.transaction(), .delivered, told(busy), .failed(550))
-        #expect(try session(probe, told(busy, at: .finalDot)) == ("mx2.hoster.example", "192.0.2.1"))
+        probe.end(try probe.transaction(), .delivered, upstreamResult(busy), .failed(550))
+        #expect(try session(probe, upstreamResult(busy, at: .finalDot)) == ("mx2.hoster.example", "192.0.2.1"))
         try probe.connect("spare")
         #expect(try probe.transaction(of: id).recipients == [1])
     }
@@ -151,8 +151,8 @@ struct SiteTests {
     func backupRejects(isGreylisted: Bool, reply: String, bounces: Bool) throws {
         let probe = probe()
         let id = probe.submit(to: "a@one.example").id
-        try session(probe, told(isGreylisted ? greylisted : busy))
-        try session(probe, told(reply))
+        try session(probe, upstreamResult(isGreylisted ? greylisted : busy))
+        try session(probe, upstreamResult(reply))
         #expect(probe.results(id) == ["deferred", bounces ? "bounced" : "deferred"])
     }
 
@@ -170,7 +170,7 @@ struct SiteTests {
         let id = probe.submit(to: "a@one.example").id
         let connection = probe.connects[0].id
         probe.feed(.connected(connection, NodeProbe.everything, remote: "mx2.hoster.example[192.0.2.9]:25", tls: ""))
-        probe.end(try probe.transaction(), told("554 5.7.1 Relay access denied"))
+        probe.end(try probe.transaction(), upstreamResult("554 5.7.1 Relay access denied"))
         #expect(probe.results(id) == ["deferred"] && probe.closed == [connection])
     }
 
@@ -179,7 +179,7 @@ struct SiteTests {
         let probe = probe(hasFallback: true)
         probe.submit(to: "a@one.example")
         let first = try probe.connect(for: "one.example")
-        probe.end(try probe.transaction(), told("452 4.3.2 Too many messages in this session", at: .mail))
+        probe.end(try probe.transaction(), upstreamResult("452 4.3.2 Too many messages in this session", at: .mail))
         #expect(try session(probe, .delivered).host == "mx1.hoster.example" && probe.closed.contains(first))
     }
 
@@ -189,7 +189,7 @@ struct SiteTests {
         for _ in 0..<7 {
             probe.submit(to: "a@one.example")
             for _ in 0..<2 {
-                try session(probe, told("450 4.2.1 The user is receiving mail at a rate that is too high"))
+                try session(probe, upstreamResult("450 4.2.1 The user is receiving mail at a rate that is too high"))
             }
         }
         #expect(probe.wanted.isEmpty)
@@ -199,7 +199,7 @@ struct SiteTests {
     func deadBackup() throws {
         let probe = probe(hasFallback: true)
         probe.submit(to: "a@one.example")
-        let first = try session(probe, told(greylisted))
+        let first = try session(probe, upstreamResult(greylisted))
         try probe.fail("one.example", silence)
         #expect(probe.wanted.isEmpty)
         probe.advance(.minutes(6))
@@ -222,7 +222,7 @@ struct SiteTests {
     func blocked() throws {
         let probe = probe()
         let id = probe.submit(to: "a@one.example").id
-        let sources = try (0..<2).map { _ in try session(probe, told(listed)).source }
+        let sources = try (0..<2).map { _ in try session(probe, upstreamResult(listed)).source }
         #expect(sources[0] != sources[1] && probe.wanted.isEmpty && probe.message(id)?.state == .retrying)
         func usedSources() throws -> Set<String?> {
             Set(
@@ -252,7 +252,9 @@ struct SiteTests {
     func notBlocked(reply: String) throws {
         let probe = probe()
         probe.submit(to: "a@one.example")
-        while !probe.wanted.isEmpty { #expect(try session(probe, told(reply, at: .finalDot)).source == "192.0.2.1") }
+        while !probe.wanted.isEmpty {
+            #expect(try session(probe, upstreamResult(reply, at: .finalDot)).source == "192.0.2.1")
+        }
         #expect(probe.status.upstreams[0].sources?.flatMap(\.blockedAt) == [])
     }
 

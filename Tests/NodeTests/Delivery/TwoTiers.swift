@@ -3,7 +3,7 @@ import Primitives
 import Routing
 import SMTP
 
-func told(_ code: Int, _ enhanced: String, _ text: String, at stage: Stage) -> UpstreamResult {
+func upstreamResult(_ code: Int, _ enhanced: String, _ text: String, at stage: Stage) -> UpstreamResult {
     let reply = Reply(code, EnhancedCode(leading: Array(enhanced.utf8)), text: Array(text.utf8))
     return UpstreamResult(reply.isPermanent ? .failed(reply) : .deferred(reply), at: stage)
 }

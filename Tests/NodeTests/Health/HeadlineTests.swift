@@ -21,7 +21,7 @@ extension NodeProbe {
 
 @Suite("the headline comes from what happened to mail", .timeLimited)
 struct HeadlineTests: TwoTiers {
-    private let outage = told(451, "4.3.0", "Temporary service failure", at: .finalDot)
+    private let outage = upstreamResult(451, "4.3.0", "Temporary service failure", at: .finalDot)
 
     private func single(_ change: (inout NodeConfiguration) -> Void = { _ in }) -> NodeProbe {
         NodeProbe("main") {
@@ -82,8 +82,10 @@ struct HeadlineTests: TwoTiers {
     @Test(
         "the recipients' own trouble is no illness, also after a restart",
         arguments: [
-            told(550, "5.1.1", "No such user", at: .rcpt), told(452, "4.2.2", "Mailbox full", at: .rcpt),
-            told(450, "4.1.2", "Domain not found", at: .rcpt), told(451, "4.7.1", "Greylisted, come back", at: .rcpt),
+            upstreamResult(550, "5.1.1", "No such user", at: .rcpt),
+            upstreamResult(452, "4.2.2", "Mailbox full", at: .rcpt),
+            upstreamResult(450, "4.1.2", "Domain not found", at: .rcpt),
+            upstreamResult(451, "4.7.1", "Greylisted, come back", at: .rcpt),
         ])
     func recipients(result: UpstreamResult) throws {
         let probe = single()
@@ -104,8 +106,10 @@ struct HeadlineTests: TwoTiers {
     @Test(
         "at one message a minute, a relay host that takes none is failing, whatever it says",
         arguments: [
-            told(450, "4.1.2", "Domain not found", at: .rcpt), told(451, "4.7.1", "Greylisted", at: .rcpt),
-            told(550, "5.1.1", "No such user", at: .rcpt), told(554, "5.0.0", "Transaction failed", at: .finalDot),
+            upstreamResult(450, "4.1.2", "Domain not found", at: .rcpt),
+            upstreamResult(451, "4.7.1", "Greylisted", at: .rcpt),
+            upstreamResult(550, "5.1.1", "No such user", at: .rcpt),
+            upstreamResult(554, "5.0.0", "Transaction failed", at: .finalDot),
         ])
     func everyDomain(result: UpstreamResult) throws {
         let probe = single()
@@ -238,9 +242,9 @@ struct HeadlineTests: TwoTiers {
     @Test("a dropped bounce is a problem, unless its address does not exist", arguments: ["5.7.1", "5.1.1"])
     func droppedBounce(code: String) throws {
         let probe = single { $0.bounces.send = true }
-        try send(probe, to: "ann@b.example", main: told(550, "5.1.1", "No such user", at: .rcpt))
+        try send(probe, to: "ann@b.example", main: upstreamResult(550, "5.1.1", "No such user", at: .rcpt))
         let text = code == "5.1.1" ? "No such user" : "Message rejected as spam"
-        probe.end(try probe.transaction(), told(550, code, text, at: code == "5.1.1" ? .rcpt : .finalDot))
+        probe.end(try probe.transaction(), upstreamResult(550, code, text, at: code == "5.1.1" ? .rcpt : .finalDot))
         #expect(probe.status.counters.bouncesDropped == 1)
         #expect(probe.problems == (code == "5.1.1" ? [] : ["bounces-dropped"]))
     }

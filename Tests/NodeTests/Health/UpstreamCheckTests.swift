@@ -56,7 +56,7 @@ struct UpstreamCheckTests: TwoTiers {
         let probe = tiers()
         #expect(run(probe, for: .seconds(10), spare: closed) == 1 && probe.problems == [])
         #expect(run(probe, for: .seconds(10), spare: closed) == 1 && probe.problems == ["upstream-down"])
-        let deferral = told(451, "4.3.0", "Temporary service failure", at: .finalDot)
+        let deferral = upstreamResult(451, "4.3.0", "Temporary service failure", at: .finalDot)
         #expect(try send(probe, to: "ann@b.example", main: deferral) == ["main", "spare"])
         #expect(probe.problems == [])
     }

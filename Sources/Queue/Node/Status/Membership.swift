@@ -4,7 +4,9 @@ package struct Membership: Sendable {
         package var status: NodeStatus.PeerStatus
         package var name: String { status.replica.node }
 
-        package func says(_ key: String) -> String? { status.says[key].map { String(decoding: $0, as: UTF8.self) } }
+        package func gossipText(_ key: String) -> String? {
+            status.says[key].map { String(decoding: $0, as: UTF8.self) }
+        }
     }
 
     /// The other nodes, except those that were forgotten.

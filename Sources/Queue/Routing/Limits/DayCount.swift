@@ -20,7 +20,7 @@ struct DayCount: Hashable, Sendable {
     private(set) var mayConflictWithPeer = false
     /// The count that a previous process of this node recorded. It is included in `used`.
     private var inherited = 0
-    /// For each hour of the day so far, the last value of `used` that `note(hour:)` saw in that hour.
+    /// For each hour of the day so far, the last value of `used` that `record(hour:)` saw in that hour.
     private(set) var hours: [Int] = []
 
     mutating func begin(day: Int) {

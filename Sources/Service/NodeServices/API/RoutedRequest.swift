@@ -13,8 +13,6 @@ package struct RoutedRequest: Sendable {
     package let reason: String
     package let auditAction: String?
 
-    package func value(_ name: String) -> String? { query.first { $0.name == name }?.value }
-
     /// Whether the request asks for this node's data only.
     package var isLocal: Bool { Query<CommonParameter>(items: query)[.scope] == "local" }
 

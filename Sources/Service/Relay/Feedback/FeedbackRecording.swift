@@ -261,15 +261,15 @@ extension FeedbackRecorder {
     }
 
     func applyToLocalKeptMail(_ reports: [MatchedReport]) async -> [KeptVerdict] {
-        let claims = reports.map { report in
+        let matches = reports.map { report in
             report.keptRecipientIndex.map {
                 MatchedReport(
                     report.feedbackEvent, message: report.record.message, recipient: $0, journal: report.sent?.journal,
                     mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)
             }
         }
-        var verdicts = (await state.withLock { $0.callbacks }?.applyToKeptMail(claims.compactMap(\.self)) ?? [])[...]
-        return claims.map { $0 == nil ? .notKept : verdicts.popFirst() ?? .notKept }
+        var verdicts = (await state.withLock { $0.callbacks }?.applyToKeptMail(matches.compactMap(\.self)) ?? [])[...]
+        return matches.map { $0 == nil ? .notKept : verdicts.popFirst() ?? .notKept }
     }
 }
 

@@ -77,9 +77,9 @@ extension FeedbackRecorder {
                     if let failure = await host.unsubscribe(after: reports) { return failure }
                     return await host.record(reports, on: localNode)
                 },
-                applyToKeptMail: { claims in
+                applyToKeptMail: { matches in
                     await withUnsafeContinuation { continuation in
-                        loop.spawn { _ in continuation.resume(returning: await host.applyToKeptMail(claims)) }
+                        loop.spawn { _ in continuation.resume(returning: await host.applyToKeptMail(matches)) }
                     }
                 },
                 areReportsShared: { await loop.perform { host.withNode { $0.mayWrite(3) } } }))

@@ -1,4 +1,4 @@
-"""Builds each provider's events from the names in ops/docs/provider-events.md, in the shapes of its webhooks."""
+"""Builds each provider's events from the names in provider-events.md, in the shapes of its webhooks."""
 
 import json
 import time

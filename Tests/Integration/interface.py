@@ -126,7 +126,7 @@ def configuration() -> Iterator[str]:
 def log_names(root: str = stages.ROOT) -> Iterator[str]:
     """The events and keys that the manual lists and the source has as literals. Most need a fault that the scenario lacks."""
     source = "".join(path.read_text() for path in pathlib.Path(root, "Sources").rglob("*.swift"))
-    for row in re.findall(r"^\| (`.*)", pathlib.Path(root, "ops/docs/logs.md").read_text(), re.MULTILINE):
+    for row in re.findall(r"^\| (`.*)", pathlib.Path(root, "ops/docs/reference/logs.md").read_text(), re.MULTILINE):
         cells = re.sub(r"\(.*?\)", "", row).split("|")
         for kind, cell in zip(("event", "key"), cells[:2] if len(cells) > 3 else []):
             yield from (f"log-{kind} {name}" for name in re.findall(r"`([a-z_-]+)`", cell) if f'"{name}"' in source)

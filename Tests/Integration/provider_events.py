@@ -39,7 +39,8 @@ class Case:
 
 
 def cases(form):
-    section = Path(f"{ROOT}/ops/docs/provider-events.md").read_text().split(f"### {form}\n\n")[1].split("\n\n")[0]
+    page = Path(ROOT, "ops/docs/reference/provider-events.md").read_text()
+    section = page.split(f"### {form}\n\n")[1].split("\n\n")[0]
     columns, _, *lines = ([cell.strip() for cell in line.split("|")[1:-1]] for line in section.splitlines())
     rows = {name: dict(zip(columns, line, strict=True)) for line in lines for name in re.findall("`(.*?)`", line[0])}
     found = []

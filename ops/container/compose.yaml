@@ -1,5 +1,5 @@
 # One node that relays for the other services of this file. They connect to baton:2525 and log in as `app`.
-# ops/docs/containers.md has the steps and all variables.
+# ops/docs/start/containers.md has the steps and all variables.
 
 name: mail
 

@@ -1,6 +1,6 @@
 internal import SMTP
 
-/// The event types in each provider's documentation. `ops/docs/provider-events.md` names the sources.
+/// The event types in each provider's documentation. `ops/docs/reference/provider-events.md` names the sources.
 extension EventTable {
     package static let ses = EventTable(
         [

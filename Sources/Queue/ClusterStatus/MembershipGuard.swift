@@ -2,7 +2,7 @@ internal import Cluster
 internal import Node
 internal import Primitives
 
-/// Decides whether nodes may leave, by the cluster as it would be afterwards (`ops/docs/hosts.md`).
+/// Decides whether nodes may leave, by the cluster as it would be afterwards (`ops/docs/operate/hosts.md`).
 package struct MembershipGuard {
     private let status: StatusAnswer
 

@@ -1,7 +1,7 @@
 internal import Node
 internal import Primitives
 
-/// How mail fares, judged by what happened to it (`ops/docs/health.md`). The keys are stable.
+/// How mail fares, judged by what happened to it (`ops/docs/reference/health.md`). The keys are stable.
 package struct OutcomeAnswer: Codable, Hashable, Sendable {
     package enum Level: String, Codable, Sendable { case normal, impaired, stopped }
 

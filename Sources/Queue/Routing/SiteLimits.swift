@@ -8,7 +8,7 @@ package struct SiteLimits: Codable, Hashable, Sendable {
     package var messagesFrom: String
 
     private static let usualConnections = 10
-    /// `ops/docs/direct.md` gives the sources.
+    /// `ops/docs/reference/direct.md` gives the sources.
     private static let builtIn: [String: (connections: Int, messages: Int)] = [
         "apple": (10, 5), "comcast": (25, 100), "google": (10, 50), "microsoft": (10, 50), "microsoft-365": (5, 50),
         "mimecast": (10, 100), "orange": (3, 100), "yahoo": (10, 20),

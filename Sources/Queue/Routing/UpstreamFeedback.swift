@@ -6,7 +6,7 @@ package struct UpstreamFeedback: Hashable, Sendable {
     package enum Form: String, Hashable, Sendable, CaseIterable {
         case ses, sendgrid, mailgun, postmark, resend, plain
 
-        /// How long the provider retries before it reports a failure (`ops/docs/resending.md`).
+        /// How long the provider retries before it reports a failure (`ops/docs/reference/resending.md`).
         package var retryPeriod: Duration? {
             switch self {
             case .mailgun: .hours(8)

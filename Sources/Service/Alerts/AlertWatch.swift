@@ -8,7 +8,7 @@ internal import Primitives
 internal import Submission
 internal import Synchronization
 
-/// Sends the cluster's problems to the alert channels (ops/docs/alerts.md).
+/// Sends the cluster's problems to the alert channels (ops/docs/reference/alerts.md).
 ///
 /// The first three live nodes by name watch the status and exchange their ledgers. For each channel, the watching node
 /// with the fewest failed attempts sends the alerts. Sending never waits for a disk or a majority.

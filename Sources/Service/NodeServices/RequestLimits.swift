@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// Limits that apply to every route of the admin API (`ops/docs/http.md`, 'Limits'). They keep journal and audit log entries small,
+/// Limits that apply to every route of the admin API (`ops/docs/reference/http.md`, 'Limits'). They keep journal and audit log entries small,
 /// and ensure that a forwarded request fits into one peer message.
 package enum RequestLimits {
     /// `reason`, `name`, `filter` and `parameter` are lengths in bytes.

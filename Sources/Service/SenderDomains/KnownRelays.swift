@@ -2,7 +2,7 @@ package import AdminTypes
 internal import EventLoop
 internal import Primitives
 
-/// What is known about the relay hosts of large providers (`ops/docs/health.md`).
+/// What is known about the relay hosts of large providers (`ops/docs/reference/health.md`).
 extension SendingAnswer.Upstream {
     /// The domain of the host, the SPF record that customers include, and whether receivers get another envelope sender.
     private static let providers = [

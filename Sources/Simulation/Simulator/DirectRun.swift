@@ -3,7 +3,7 @@ import Primitives
 import Routing
 import SMTP
 
-/// Direct delivery to sites that misbehave in various ways (`ops/docs/direct.md`). The seed draws the sites, the source addresses,
+/// Direct delivery to sites that misbehave in various ways (`ops/docs/reference/direct.md`). The seed draws the sites, the source addresses,
 /// the traffic and a limit.
 ///
 /// A healthy site's mail leaves within seconds, unless the limit was used up meanwhile. Mail that another host, source address or

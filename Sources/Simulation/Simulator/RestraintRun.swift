@@ -3,7 +3,7 @@ import Primitives
 import Routing
 import SMTP
 
-/// The opposite of `IncidentRun`: checks that the router's own actions harm no mail (`ops/docs/failover.md`). The seed draws the
+/// The opposite of `IncidentRun`: checks that the router's own actions harm no mail (`ops/docs/reference/failover.md`). The seed draws the
 /// upstreams, the traffic, and one of the situations below.
 package struct RestraintRun {
     private static let deadline = Duration.seconds(15)

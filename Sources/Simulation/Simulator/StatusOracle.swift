@@ -4,7 +4,7 @@ import Primitives
 import Routing
 import SMTP
 
-/// Compares what `baton status` says with the simulator's own records (`ops/docs/health.md`).
+/// Compares what `baton status` says with the simulator's own records (`ops/docs/reference/health.md`).
 extension Simulation {
     /// How long the headline may take to follow what happens to mail.
     static let headlineDelay = Duration.seconds(60)

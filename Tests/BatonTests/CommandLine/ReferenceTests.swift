@@ -11,7 +11,7 @@ import Testing
 @testable import Commands
 @testable import Configuration
 
-/// Generates ops/docs/commands.md, and the tables of configuration.md, http.md, lists.md and provider-events.md.
+/// Generates ops/docs/reference/commands.md, and the tables of configuration.md, http.md, lists.md and provider-events.md.
 @Suite("The generated pages of the manual", .timeLimited)
 struct ReferenceTests {
     /// `ops/reference` sets BATON_WRITE_REFERENCE, and the page is then rewritten.
@@ -27,7 +27,7 @@ struct ReferenceTests {
     func commandsPage() throws {
         let isEmbedded = try HelpPage.markdown == repositoryFile("Sources/Program/help.md")
         try #require(isEmbedded, "the program contains an older help.md; rebuild CEmbeddedFiles")
-        try compare("ops/docs/commands.md", with: CommandsPage.markdown)
+        try compare("ops/docs/reference/commands.md", with: CommandsPage.markdown)
     }
 
     @Test("the route tables are up to date", arguments: ["http.md", "lists.md"])
@@ -47,16 +47,16 @@ struct ReferenceTests {
             ]
         }
         let marker = "<!-- ops/reference generates this table from AdminRoutes.swift. -->\n\n"
-        let text = try repositoryFile("ops/docs/\(page)")
+        let text = try repositoryFile("ops/docs/reference/\(page)")
         let start = try #require(text.range(of: marker)).upperBound
         let end = try #require(text[start...].range(of: "\n\n")).lowerBound
         let generated = table(["`/api/v1/…`", "role", "parameters or body", "command or result"], rows)
-        try compare("ops/docs/\(page)", with: text.replacingCharacters(in: start..<end, with: generated))
+        try compare("ops/docs/reference/\(page)", with: text.replacingCharacters(in: start..<end, with: generated))
     }
 
     @Test("the tables of settings, and the list of those that need a restart, are up to date")
     func settingTables() throws {
-        let path = "ops/docs/configuration.md"
+        let path = "ops/docs/reference/configuration.md"
         var text = try repositoryFile(path)
         for section in Setting.topLevel.filter({ !$0.members.isEmpty }) + [.variables] {
             let rows = (section.members.isEmpty ? [section] : section.members).flattened.map { path, setting in
@@ -83,7 +83,7 @@ struct ReferenceTests {
             let rows = events.rows.map { [$0.names.map { "`\($0)`" }.joined(separator: ", ")] + $0.meaning.cells }
             return "\n### \(name)\n\n\(table(["event"] + EventTable.Meaning.columns, rows))\n"
         }
-        let path = "ops/docs/provider-events.md"
+        let path = "ops/docs/reference/provider-events.md"
         let text = try repositoryFile(path)
         let marker = try #require(
             text.range(of: "<!-- ops/reference generates the rest from ProviderTables.swift. -->\n"))
@@ -121,7 +121,8 @@ private enum CommandsPage {
             let names = section.commands.count > 1 ? "<!-- \(section.commandNames.joined(separator: ", ")) -->\n" : ""
             page = page.replacing(heading + names, with: heading + "\n\(synopsis(section.commands))\n")
         }
-        return page.replacing("](../../ops/docs/", with: "](").replacing("](../../ops/", with: "](../")
+        return page.replacing("](../../ops/docs/reference/", with: "](")
+            .replacing("](../../ops/docs/", with: "](../").replacing("](../../ops/", with: "](../../")
     }
 
     private static var index: String {

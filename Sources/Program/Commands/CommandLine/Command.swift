@@ -1,7 +1,7 @@
 internal import Configuration
 internal import Relay
 
-/// One command of `baton`. Dispatch, help, completions and ops/docs/commands.md are generated from the table of commands.
+/// One command of `baton`. Dispatch, help, completions and ops/docs/reference/commands.md are generated from the table of commands.
 /// A command's description is in Sources/Program/help.md.
 struct CommandSpec: Sendable {
     /// The words of the command's name, such as `["queue", "list"]`.

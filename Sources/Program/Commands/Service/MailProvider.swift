@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// The mail services that `baton setup --provider` knows. ops/docs/providers.md names the source of each value.
+/// The mail services that `baton setup --provider` knows. ops/docs/guides/providers.md names the source of each value.
 enum MailProvider: String, CaseIterable, Codable {
     case ses, sendgrid, mailgun, postmark, resend, microsoft365, google
 

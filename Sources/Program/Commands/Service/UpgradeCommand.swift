@@ -46,7 +46,8 @@ struct UpgradeAnswer: Codable, Equatable {
         } else if let missing = WaitGoal.canLoseOne.missing(status) {
             addFinding("copies", .fail, "\(missing); first run: baton wait --for can-lose-one")
         } else {
-            addFinding("copies", .pass, "any one node can be stopped; begin with baton drain, as upgrades.md describes")
+            addFinding(
+                "copies", .pass, "any one node can be stopped; begin with baton drain, as upgrading.md describes")
         }
     }
 

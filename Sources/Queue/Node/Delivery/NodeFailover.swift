@@ -12,7 +12,7 @@ struct FailedRecipient {
     var isUnknownUser = false
 }
 
-/// Tries another upstream within the same try, unless a failure clearly concerns the recipient (`ops/docs/failover.md`).
+/// Tries another upstream within the same try, unless a failure clearly concerns the recipient (`ops/docs/reference/failover.md`).
 extension Node {
     /// Fails the recipients over to another upstream, or else gives them their verdicts. Returns true if they fail over.
     mutating func failOver(_ failed: [FailedRecipient], of job: JobKey, _ settlement: inout Settlement) -> Bool {

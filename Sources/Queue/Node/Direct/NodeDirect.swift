@@ -2,7 +2,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Starts the jobs of upstreams that deliver directly (`ops/docs/direct.md`).
+/// Starts the jobs of upstreams that deliver directly (`ops/docs/reference/direct.md`).
 ///
 /// A job waits at its site (`Sites`) until a connection and the limits are both ready for it. So the backlog of a slow site holds
 /// nothing that other sites need.

@@ -1,6 +1,6 @@
 internal import Primitives
 
-/// What happened to mail in the last minute, and what is overdue now (`ops/docs/health.md`). The property names are JSON keys of
+/// What happened to mail in the last minute, and what is overdue now (`ops/docs/reference/health.md`). The property names are JSON keys of
 /// `status`.
 package struct FlowCounts: Codable, Hashable, Sendable {
     /// One of several replies with the same codes.

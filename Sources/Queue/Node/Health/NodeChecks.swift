@@ -3,7 +3,7 @@ package import Primitives
 package import Routing
 package import SMTP
 
-/// Tells the host which relay hosts to check, and reports the findings (`ops/docs/health.md`).
+/// Tells the host which relay hosts to check, and reports the findings (`ops/docs/reference/health.md`).
 extension Node {
     /// The wait for the first check, and between those of different nodes. It lets a refused login reach the next node.
     private static let checkSpacing = Duration.seconds(5)

@@ -1,7 +1,7 @@
 internal import Primitives
 internal import SMTP
 
-/// Detects senders that endanger the upstream accounts (ops/docs/reputation.md).
+/// Detects senders that endanger the upstream accounts (ops/docs/reference/reputation.md).
 ///
 /// Each node gossips what it has counted, and adds its peers' counts to its own. So every node has the cluster's totals, and
 /// keeps them when a peer dies.

@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Notices when an upstream that normally confirms deliveries accepts mail and reports nothing (`ops/docs/resending.md`).
+/// Notices when an upstream that normally confirms deliveries accepts mail and reports nothing (`ops/docs/reference/resending.md`).
 ///
 /// Any node may receive the report on mail that another node sent, so the nodes gossip their counts. The resulting `State` is
 /// stored in a cluster record, and so survives restarts.

@@ -1,7 +1,7 @@
 package import Primitives
 
 /// Decides for which mail a failing upstream is ejected (temporarily excluded from routing), and for how long
-/// (`ops/docs/failover.md`). The design follows Envoy's outlier detection.
+/// (`ops/docs/reference/failover.md`). The design follows Envoy's outlier detection.
 ///
 /// The caller reports only failures that the upstream is known to have caused. Each is recorded in up to four scopes, and the
 /// ejection covers the narrowest scope with enough failures, so a problem with one sender or domain reroutes no other mail.

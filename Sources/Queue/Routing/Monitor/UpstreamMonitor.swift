@@ -1,6 +1,6 @@
 package import Primitives
 
-/// Everything that a node knows about the condition of its upstreams (`ops/docs/failover.md`).
+/// Everything that a node knows about the condition of its upstreams (`ops/docs/reference/failover.md`).
 ///
 /// Observations enter through `record`, `blame` and `review`. The router, `status` and `upstreams explain` all read the result from
 /// `availability`. Other modules may read the trackers, to describe a problem, but cannot change them.

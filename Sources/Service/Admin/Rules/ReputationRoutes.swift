@@ -8,7 +8,7 @@ internal import Primitives
 internal import QueueControl
 internal import SMTP
 
-/// Holds on a sender's queued and future mail (ops/docs/reputation.md).
+/// Holds on a sender's queued and future mail (ops/docs/reference/reputation.md).
 extension AdminAPI {
     func holdSender(_ request: RoutedRequest, _ body: SenderRequest) async throws(ServiceError) -> DoneAnswer {
         let (scope, status, caller) = (try body.senderScope(), await services.state.status(), caller(request))

@@ -33,7 +33,7 @@ extension Setting {
             },
             Setting(
                 "drainTimeout", \.delivery.drainTimeout, .duration(from: .seconds(1), to: .minutes(10)),
-                "how long a [drain or shutdown](restarts.md) may take; busy clients get four fifths of it"),
+                "how long a [drain or shutdown](../operate/restarts.md) may take; busy clients get four fifths of it"),
             Setting(
                 "replyRules", \.delivery.replyRulesFile, .optional(.path("file", expecting: "a file's path")),
                 "[your own rules for replies](replies.md#rules-of-your-own); see `baton classify --help`",

@@ -16,7 +16,7 @@ extension Setting {
             Setting(
                 "users", \.admin.users, values: "`[{ name, role, tokenFile }]`",
                 """
-                operators with their [role](security.md#who-may-do-what): `read`, `operate` or `administer`. Users \
+                operators with their [role](../operate/security.md#who-may-do-what): `read`, `operate` or `administer`. Users \
                 who share a token get the lowest of their roles
                 """, example: .active(#"[{ name: "ann", role: "operate", tokenFile: "ann.token" }]"#),
                 read: { $0.readAdminUsers($1.section, $1.directory) }

@@ -17,7 +17,8 @@ extension Setting {
                 .needingRestart(),
             Setting(
                 "zone", \.node.zone, .optional(.text),
-                "the failure domain; copies are [spread over zones](hosts.md#zones)", example: .commented(#""eu-1a""#)),
+                "the failure domain; copies are [spread over zones](../operate/hosts.md#zones)",
+                example: .commented(#""eu-1a""#)),
             Setting(
                 "minimumFree", \.node.minimumFree, .optional(.size(from: 0)),
                 "with less free space, new mail gets `452`", default: "10 % of the disk",
@@ -111,7 +112,7 @@ extension Setting {
             Setting(
                 "maximumSize", \.history.size, .size(from: .mebibytes(64)),
                 """
-                per node; beyond it, or [on a full disk](../runbook.md#history-trimmed), the oldest days lose their \
+                per node; beyond it, or [on a full disk](../../runbook.md#history-trimmed), the oldest days lose their \
                 finished messages but keep their totals
                 """),
             Setting(

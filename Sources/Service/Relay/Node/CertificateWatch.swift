@@ -7,7 +7,7 @@ internal import Primitives
 internal import SMTPServer
 internal import Synchronization
 
-/// The state of loading renewed certificate files (ops/docs/certificates.md).
+/// The state of loading renewed certificate files (ops/docs/operate/certificates.md).
 struct CertificateWatch {
     static let interval = Duration.seconds(2)
     /// How long files may be unusable before `status` reports it. A certificate and its key are rarely replaced atomically.

@@ -1,6 +1,6 @@
 // The dashboard's entry point: signing in and out, and showing the page that the URL fragment selects.
 //
-// The dashboard is an ordinary client of the admin API (ops/docs/http.md).
+// The dashboard is an ordinary client of the admin API (ops/docs/reference/http.md).
 
 import { closeDialog } from "./actions.js";
 import { NetworkError, UnauthorizedError, errorText, get, session } from "./api.js";

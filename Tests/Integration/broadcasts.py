@@ -5,14 +5,14 @@ import json
 import os
 import re
 import shutil
-import subprocess
 from collections import Counter
-from pathlib import Path
+from types import SimpleNamespace
 
 import small_disks
 from event_support import ANN, BOB, GONE, Service, links
 from lists import fails, load, matched, restore
-from support import BATON, ROOT, Stage, Upstream, check, command, equal, main, settle, until, write_file
+from pages import Page, converse
+from support import BATON, Stage, Upstream, check, command, equal, main, settle, until, write_file
 from templates import save
 from tiers import IS_THOROUGH, declare
 
@@ -52,24 +52,9 @@ def guide():
         service.run("key", "remove", "shop")
         os.mkdir(f"{stage.directory}/bin")
         write_file(stage, "bin/baton", f'#!/bin/sh\nexec "{BATON}" "$@" --config "{service.node.path}"\n', 0o700)
-        page = Path(ROOT, "ops/docs/campaign.md").read_text()
-        # The confirmation needs a terminal, which script(1) provides.
-        script = write_file(stage, "guide.sh", "".join(re.findall(r"```sh\n(.*?)```", page, re.DOTALL)))
-        done = subprocess.run(
-            ["script", "--quiet", "--return", "--command", f"sh -e {script}", "/dev/null"],
-            input="y\n",
-            cwd=stage.directory,
-            env={**os.environ, "PATH": f"{stage.directory}/bin:{os.environ['PATH']}"},
-            capture_output=True,
-            text=True,
-            timeout=120,
-        )
-        equal(done.returncode, 0, f"exit status of the guide ({done.stdout})")
-        printed = {line.rstrip() for line in done.stdout.splitlines()}
-        shown = [line for block in re.findall(r"```text\n(.*?)```", page, re.DOTALL) for line in block.splitlines()]
-        check(len(shown) > 5, "the guide shows no output")
-        missing = [line for line in shown if line and not any(line in other for other in printed)]
-        equal(missing, [], f"output that the guide shows, in {done.stdout}")
+        environment = {**os.environ, "PATH": f"{stage.directory}/bin:{os.environ['PATH']}"}
+        site = SimpleNamespace(execute=lambda _, line: converse(["sh", "-ec", line], environment, cwd=stage.directory))
+        Page("guides/campaign.md", site).follow()
 
 
 def messages():

@@ -154,10 +154,10 @@ class Endpoint(ThreadingHTTPServer):
     daemon_threads = True
     request_queue_size = 128
 
-    def __init__(self, stage, respond=lambda _: 200, tls=False, port=None):
+    def __init__(self, stage, respond=lambda _: 200, tls=False, port=None, host="127.0.0.1"):
         self.respond, self.posts, port = respond, [], port or free_port()
-        self.url = f"http://127.0.0.1:{port}"
-        super().__init__(("127.0.0.1", port), EndpointHandler)
+        self.url = f"http://{host}:{port}"
+        super().__init__((host, port), EndpointHandler)
         if tls:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(*certificate(stage))

@@ -10,6 +10,7 @@ import ssl
 import subprocess
 from pathlib import Path
 
+from pages import commands
 from postfix import Postfix
 from postfix_comparison import Comparison, Letter, convert
 from stage import can_connect
@@ -420,9 +421,8 @@ def old_queue():
         postfix.command("postsuper", "-h", re.search(r'"queue_id": "(\w+)"', postfix.command("postqueue", "-j"))[1])
         upstream = Upstream(stage)
         node = stage.node([upstream.port], recipients={"archive": "archive@example.org"}).start()
-        guide = Path(__file__, "../../../ops/docs/postfix.md").resolve().read_text()
-        cut_over, move = re.findall(r"```sh\n(postconf.*?)(?:systemctl restart baton|```)", guide, re.DOTALL)
-        script = cut_over + move.replace("[127.0.0.1]:2525", f"[127.0.0.1]:{node.port}")
+        lines = [line for _, line in commands("start/postfix.md") if "baton" not in line]
+        script = "\n".join(lines).replace("[127.0.0.1]:2525", f"[127.0.0.1]:{node.port}")
         script = script.replace("systemctl restart postfix", "postfix stop; postfix start")
         done = subprocess.run(["sh", "-ec", script], env={**os.environ, "MAIL_CONFIG": f"{postfix.directory}/etc"},
                               check=False, capture_output=True, text=True)

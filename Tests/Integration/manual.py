@@ -1,11 +1,12 @@
 #!/usr/bin/env python3
-"""The manual: its links as the packages install it, and its reference of configuration keys."""
+"""The manual: its links as the packages install it, its index and tests, and its reference of configuration keys."""
 
 import re
 import subprocess
 from pathlib import Path
 
 import interface
+from pages import MANUAL, blocks, missing_lines
 from support import ROOT, Stage, check, equal, main
 from tiers import declare
 
@@ -25,6 +26,34 @@ def links():
         return f"{len(targets)} links"
 
 
+@declare("basic")
+def coverage():
+    """The index has every page, and a test follows every start page, guide and procedure"""
+    pages = {str(path.relative_to(MANUAL)) for path in MANUAL.rglob("*.md")} - {"README.md"}
+    indexed = set(re.findall(r"\]\((.*?)\)", (MANUAL / "README.md").read_text()))
+    equal(sorted(pages - indexed), [], "pages that the index lacks")
+    guides = {page for page in pages if page.startswith(("start/", "guides/"))}
+    equal([page for page in guides if not any(block.shown for block in blocks(page))], [], "pages without output")
+    procedures = {page for page in pages if page.startswith("operate/") and blocks(page)}
+    suite = Path(ROOT, "Tests/Integration/tutorial.py").read_text()
+    listed = re.findall(r"\w+", suite.rpartition("main(")[2])
+    tests = "".join(text for text in suite.split("\ndef ") if text.partition("(")[0] in listed)
+    followed = set(re.findall(r'Page\("(.*?)"', tests))
+    equal(sorted((guides | procedures) - followed), [], "pages without a test in tutorial.py")
+    return f"{len(followed)} pages"
+
+
+@declare("basic")
+def comparison():
+    """Shown output may differ from a run in ids and times, but not in words, counts or its number of lines"""
+    shown = "12:54:22  01MAEX2C3TKYS04PHQJK49YAD2  delivered  27 ms  3 by ses …"
+    printed = "08:00:01 01MAEX2BWH01C44XPM68JSXC05 delivered 1.2 s 3 by ses and more"
+    equal(missing_lines(shown, printed), [], "missing lines")
+    equal(missing_lines(f"{shown}\n{shown}", printed), [shown], "missing repetitions")
+    for right, wrong in ("delivered", "deferred"), ("3 by", "0 by"), ("ses", "sendgrid"):
+        equal(missing_lines(shown, printed.replace(right, wrong)), [shown], f"missing lines with {wrong}")
+
+
 # The key that the tables under a heading of configuration.md describe, where that is not the heading itself.
 HEADINGS = {"Users": "usersFile", "TLS and login": "upstreams", "Limits and costs": "upstreams", "Reports": "upstreams",
             "Environment variables": ""}
@@ -33,7 +62,7 @@ HEADINGS = {"Users": "usersFile", "TLS and login": "upstreams", "Limits and cost
 def documented_keys():
     """Maps the path of each key in the tables of configuration.md to the rest of its row."""
     rows, prefix, is_key_table = {}, "", False
-    for line in Path(ROOT, "ops/docs/configuration.md").read_text().splitlines():
+    for line in Path(ROOT, "ops/docs/reference/configuration.md").read_text().splitlines():
         if line.startswith("#"):
             heading = line.lstrip("# ")
             prefix = HEADINGS.get(heading, heading)
@@ -67,4 +96,4 @@ def configuration_keys():
 
 
 if __name__ == "__main__":
-    main(links, configuration_keys)
+    main(links, coverage, comparison, configuration_keys)

@@ -13,7 +13,7 @@ BEGINNING = "$ORIGIN {name}.\n$TTL 60\n@ SOA ns root {serial} 3600 600 86400 60\
 
 
 class NameServer:
-    def __init__(self, stage, zones, port=None):
+    def __init__(self, stage, zones, port=None, host="127.0.0.1"):
         self.port = port or free_port()
         self.base = f"{stage.directory}/dns"
         self.serial = 0
@@ -23,7 +23,7 @@ class NameServer:
         places = "".join(f"  - domain: {name}\n    file: {self.base}.{name}\n" for name in zones)
         with open(f"{self.base}.conf", "w") as file:
             file.write(
-                f"server:\n    rundir: {stage.directory}\n    listen: 127.0.0.1@{self.port}\n"
+                f"server:\n    rundir: {stage.directory}\n    listen: {host}@{self.port}\n"
                 f"log:\n  - target: {self.base}.log\n    any: info\n"
                 f"database:\n    storage: {self.base}.db\n"
                 f"template:\n  - id: default\n    zonefile-sync: -1\nzone:\n{places}")

@@ -1,73 +1,352 @@
 #!/usr/bin/python3
-"""The commands of ops/docs/one-node.md, with a private network, /etc, /run and /var."""
+"""Follows the manual's start pages, guides and procedures, and checks that each achieves what it says."""
 
-import ctypes
-import os
+import json
 import re
-import subprocess
+import shlex
 from pathlib import Path
-from unittest import mock
 
 import dkim
-from nameserver import NameServer
-from support import BATON, ROOT, Stage, check, equal, main, until, write_file
-from tutorial_support import HOSTS, SYSTEMCTL, PresetProvider, certificate_for, commands
+from event_shapes import SHAPES, Event
+from event_support import Endpoint
+from pages import Page
+from support import ROOT, Upstream, check, equal, main, until
+from tiers import declare
+from tutorial_site import HOME, SERVICES, Site
 
 NEEDS = "root knot dkimpy"
-CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
-PRIVATE_MACHINE = f"""
-mount --make-rprivate /
-ip link set lo up
-for directory in /run /var/lib /var/spool; do mount -t tmpfs none $directory; done
-mkdir /run/upper /run/work
-mount -t overlay overlay -o lowerdir=/etc,upperdir=/run/upper,workdir=/run/work /etc
-rm -rf /etc/baton /etc/baton-sendmail.conf /etc/hosts /etc/resolv.conf
-echo 127.0.0.1 localhost {HOSTS["sendgrid"]} >/etc/hosts
-echo nameserver 127.0.0.1 >/etc/resolv.conf
+PUBLIC = "--public-name mail.example.com --certificate-file fullchain.pem --key-file privkey.pem"
+HOSTS = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+UNKNOWN_USER = "550 5.1.1 User unknown"
+# Runs the service of compose.yaml on the machine itself.
+DOCKER = """#!/bin/sh -e
+case "$*" in
+"compose up --wait")
+    cp -r secrets /run/secrets
+    xargs -a variables sh -c 'exec env "$@" baton serve' sh >>/run/baton.log 2>&1 &
+    baton wait ;;
+"compose exec baton "*) shift 3; exec "$@" ;;
+*) exit 1 ;;
+esac
 """
-# What installing the package does.
-APT = f"""#!/bin/sh -e
-[ "$*" = "install ./baton_$(baton version | grep -oE '[0-9]+[.][0-9.]+' | head -n 1)_amd64.deb" ]
-mkdir /etc/baton /var/lib/baton
-cp '{ROOT}/ops/packaging/baton.json5' /etc/baton
-systemctl start baton
-"""
+
+
+def relay(site, options=""):
+    """The node of one-node.md, from which the guides continue."""
+    machine = site.machine().install()
+    machine.run(f"baton setup --provider sendgrid --password-file - --bounce-from postmaster@example.com {options} "
+                "--start && baton wait")
+    return machine
+
+
+def cluster(site):
+    first, *others = (site.machine(host).install() for host in HOSTS)
+    first.run(f"baton setup --hosts {','.join(HOSTS)} --provider sendgrid --password-file - --start")
+    invitation = first.run("baton setup --print invitation").strip()
+    for machine in others:
+        machine.run(f"baton setup {invitation} --start")
+    first.run("baton wait --for can-lose-one --timeout 2m")
+    return first
+
+
+def send(machine, text, sender="shop@example.com"):
+    machine.run(f"printf 'Subject: x\\n\\n{text}\\n' | baton sendmail -f {sender} ann@example.net")
+
+
+def await_links(machine):
+    until(lambda: machine.execute("curl https://mail.example.com/healthz")[0] == 0, "the node has its key for links")
+
+
+def publish(site, printed):
+    records = re.findall(r"(?m)^\S+ IN TXT .*\n", printed)
+    site.dns.zone("example.com", "@ MX 10 ns\n" + "".join(records))
+    return {line.split()[0].encode(): "".join(re.findall(r'"(.*?)"', line)).encode() for line in records}
+
+
+def reject(provider, reply, condition):
+    provider.script = lambda *request: reply if condition(*request) else provider.answer(*request)
+
+
+@declare("all", needs="binutils xz")
+def install():
+    """Real packages of the program under test are made, installed and removed"""
+    with Site() as site, Page("start/install.md", site) as page:
+        machine = site.machine()
+        machine.run(f"rm /run/bin/apt; cd '{ROOT}'; cp -r README.md Sources cluster ops ~")
+        machine.add_tool("dpkg-deb", '#!/bin/sh\nDPKG_DEB_COMPRESSOR_LEVEL=0 exec /usr/bin/dpkg-deb "$@"')
+        page.follow("apt install")
+        machine.run("mv .build/packages/* .")
+        page.follow("apt purge")
+        machine.run("test -f $(grep -oP '^Documentation=.*file:\\K\\S+' /lib/systemd/system/baton.service)")
+        page.follow("systemctl disable")
+        machine.run("baton setup --provider sendgrid --password-file - --start && baton wait")
+        send(machine, "from the archive")
+        site.sendgrid.find(b"from the archive")
+        page.follow()
+        equal(machine.run("find /etc /opt /usr/bin /usr/local/bin /var/lib -maxdepth 1 -name baton"), "", "remains")
+
+
+def first_message():
+    """Two messages arrive without a provider, one of them after an outage and a restart"""
+    with Site() as site:
+        Page("start/first-message.md", site).follow()
+        until(lambda: "must wait" in site.machine().run("cat inbox/*"), "the second message is in the inbox")
 
 
 def one_node():
-    """the tutorial leads from the installation to a message that dkimpy verifies"""
-    equal(ctypes.CDLL(None).unshare(CLONE_NEWNS | CLONE_NEWNET), 0, "the result of unshare")
-    subprocess.run(["sh", "-ec", PRIVATE_MACHINE], check=True)
-    with Stage() as stage:
-        certificate = certificate_for(stage)
-        provider = PresetProvider(stage, "sendgrid", "127.0.0.1", certificate)
-        with mock.patch("nameserver.free_port", return_value=53):
-            dns = NameServer(stage, {"example.com": ""})
-        write_file(stage, "apt", APT, 0o755)
-        write_file(stage, "systemctl", SYSTEMCTL, 0o755)
-        Path(stage.directory, "baton").symlink_to(Path(BATON).resolve())
-        Path(stage.directory, "baton.log").symlink_to("/run/baton.log")
-        Path("/run/baton.log").touch()
-        environment = os.environ | {"PATH": f"{stage.directory}:{os.environ['PATH']}", "SSL_CERT_FILE": certificate[0]}
-
-        def run(line):
-            done = subprocess.run(["sh", "-c", line], input=provider.password, env=environment, capture_output=True,
-                                  text=True, timeout=120, check=False)
-            equal(done.returncode, 0, f"{line} ({done.stdout}{done.stderr})")
-            return done.stdout
-
-        stage.cleanups.append(lambda: run("systemctl stop baton"))
-        install, setup, add_domain, list_domains, send, find = (line for _, line in commands("one-node.md"))
-        run(install)
-        run(setup)
-        records = re.findall(r"(?m)^\S+ IN TXT .*\n", run(add_domain))
-        dns.zone("example.com", "".join(records))
-        until(lambda: "signing" in run(list_domains), "the key signs", 120)
-        run(send)
-        content = provider.find(b"My first message").content
-        published = {line.split()[0].encode(): "".join(re.findall(r'"(.*?)"', line)).encode() for line in records}
+    """The tutorial leads from the installation to a message that dkimpy verifies"""
+    with Site() as site, Page("start/one-node.md", site) as page:
+        page.follow("domain list")
+        published = publish(site, page.printed)
+        page.follow()
+        content = site.sendgrid.find(b"My first message").content
         check(dkim.verify(content, dnsfunc=lambda name, **_: published[name]), "the signature is not valid")
-        until(lambda: " delivered " in run(find), "find shows the message")
 
 
-main(one_node)
+@declare("all")
+def three_hosts():
+    """A message goes through the balancer and the cluster to the main provider"""
+    with Site(public_address="10.0.0.9") as site:
+        for host in HOSTS:
+            site.machine(host).install()
+        with Page("start/three-hosts.md", site) as page:
+            page.follow("curl")
+            site.machine().run("baton wait --for can-lose-one --timeout 2m")
+            await_links(site.machine())
+        site.ses.find(b"My first message")
+
+
+def containers():
+    """The variables and secrets of compose.yaml give a working relay"""
+    with Site() as site:
+        machine = site.machine()
+        compose = Path(ROOT, "ops/container/compose.yaml").read_text().replace("smtp.example.com", "smtp.sendgrid.net")
+        variables = re.findall(r"(?m)^ +(BATON_\w+): (\S+)", compose)
+        machine.file(f"{HOME}/variables").write_text("\n".join(map("=".join, variables)))
+        machine.add_tool("docker", DOCKER)
+        machine.run('ln -s "$BATON_BINARY" /run/bin/baton')
+        Page("start/containers.md", site).follow()
+        equal(site.sendgrid.recipients(), ["ann@example.net"], "recipients")
+
+
+@declare("all", needs="postfix")
+def postfix():
+    """Baton takes over the port and the relay host of a running Postfix"""
+    with Site() as site:
+        upstream, machine = Upstream(site, at=(SERVICES, 25)), site.machine().install()
+        machine.file("/etc/postfix/main.cf").write_text(
+            f"compatibility_level = 3.6\nrelayhost = [{SERVICES}]\nmynetworks = 127.0.0.0/8\ninet_protocols = ipv4\n")
+        machine.run("cp /usr/share/postfix/master.cf.dist /etc/postfix/master.cf; rm -rf /var/spool/postfix/*")
+        machine.run("touch /etc/aliases; newaliases; systemctl restart postfix")
+        Page("start/postfix.md", site).follow()
+        machine.run("swaks --server 127.0.0.1:25 --from shop@example.com --to ann@example.net --body converted")
+        check(b"Postfix" not in upstream.find(b"converted").content, "Postfix still has the port")
+
+
+def providers():
+    """Each provider's command writes a valid configuration"""
+    with Site() as site:
+        machine = site.machine().install()
+        Page("guides/providers.md", site).follow()
+        routing = machine.execute("baton upstreams explain --to ann@example.net --header 'List-Unsubscribe: <x>'")[1]
+        check(re.search(r"(?m)^bulk ", routing), f"list mail does not use the broadcast stream: {routing}")
+
+
+def fallback():
+    """The fallback carries the test and the mail of a real outage, but no other; routes then divide the mail"""
+    with Site() as site:
+        machine = relay(site)
+        Page("guides/fallback.md", site).follow()
+        site.ses.find(b"Subject: Fallback")
+        send(machine, "afterwards")
+        site.sendgrid.find(b"afterwards")
+        site.sendgrid.is_down = True
+        send(machine, "in an outage")
+        site.ses.find(b"in an outage")
+        Page("guides/routes.md", site).follow()
+
+
+@declare("all")
+def domains():
+    """The printed records pass the check"""
+    with Site() as site, Page("guides/domains.md", site) as page:
+        relay(site)
+        page.follow("domain check")
+        publish(site, page.printed)
+
+
+def provider_feedback():
+    """A signed event at the printed URL turns a delivery into a bounce"""
+    with Site() as site, Page("guides/provider-feedback.md", site) as page:
+        machine, recipient = relay(site), "nobody@example.net"
+        page.follow("baton sendmail")
+        url = re.search(r"https://\S+/feedback/\w+", page.printed)[0]
+        page.follow("baton find")
+        until(lambda: " delivered " in machine.execute(f"baton find --to {recipient}")[1], "it is delivered")
+        event = Event("bounce/bounce", recipient, UNKNOWN_USER, *site.sendgrid.accepted[recipient])
+        body = json.dumps(SHAPES["sendgrid"](event))
+        headers = [f"-H{name}: {value}" for name, value in site.sendgrid.credentials(body.encode()).items()]
+        machine.run(shlex.join(["curl", url, "-d", body, *headers]))
+
+
+@declare("all")
+def direct_delivery():
+    """Mail reaches the recipient's MX host"""
+    with Site() as site:
+        receiver = Upstream(site, at=(SERVICES, 25))
+        site.dns.zone("example.net", f"@ MX 10 mx\nmx A {SERVICES}\n")
+        relay(site)
+        site.configure('dns: { trustAnchorFile: "off" },\n')
+        Page("guides/direct-delivery.md", site).follow()
+        receiver.find(b"Subject: Direct")
+
+
+def printers():
+    """A provider that rejects the printer's sender accepts its mail, and other senders stay as they are"""
+    with Site() as site:
+        reject(site.sendgrid, "550 5.7.1 Sender not verified",
+               lambda session, step, _: step == "MAIL" and session.sender.endswith(".lan"))
+        relay(site).run("rm -f /etc/aliases")
+        Page("guides/printers.md", site).follow()
+        scan = site.sendgrid.find(b"swaks")
+        equal([scan.sender, scan.parsed()["From"]], ["scans@example.com"] * 2, "the printer's senders")
+        equal(site.sendgrid.find(b"Subject: Cron").sender, "root@example.com", "cron's sender")
+
+
+def applications():
+    """A key logs in on port 587, and is limited and rotated; the certificate is replaced"""
+    with Site() as site:
+        relay(site)
+        Page("guides/applications.md", site).follow()
+        Page("operate/certificates.md", site).follow()
+
+
+@declare("all")
+def aliases():
+    """The alias and the archive get their mail, and the customer gets none"""
+    with Site() as site:
+        relay(site)
+        Page("guides/aliases.md", site).follow()
+        equal([to.partition("@")[0] for to in site.sendgrid.recipients()], ["ann", "archive", "oncall", "staging"],
+              "recipients")
+
+
+def http_api():
+    """An application sends over HTTP, also with a template, and gets events"""
+    with Site() as site:
+        relay(site)
+        endpoint, values = Endpoint(site, port=8000, host=SERVICES), {}
+        for page in (Page("guides/http-api.md", site), Page("guides/receiving-events.md", site),
+                     Page("guides/using-templates.md", site)):
+            page.values = values
+            page.follow()
+        site.sendgrid.find(b"Welcome, Ann")
+        until(lambda: any(b"ann@example.net" in post.body for post in endpoint.posts), "the webhook gets an event")
+
+
+@declare("all")
+def opens_and_clicks():
+    """A click on the delivered link appears in the report"""
+    with Site() as site, Page("guides/opens-and-clicks.md", site) as page:
+        machine = relay(site)
+        page.follow("curl")
+        await_links(machine)
+        page.follow("baton report")
+        html = site.sendgrid.find(b"Subject: News").parsed().get_body().get_content()
+        link = re.search(r"https://mail.example.com/[^'\"]+", html)[0]
+        target = machine.run(f"curl -A 'Mozilla/5.0 Firefox/128.0' -o /dev/null -w '%{{redirect_url}}' '{link}'")
+        equal(target, "https://example.com/sale", "the link's target")
+
+
+@declare("all")
+def campaign():
+    """The commands lead from a CSV file to a report"""
+    with Site() as site:
+        await_links(relay(site, f"--services tracking {PUBLIC}"))
+        Page("guides/campaign.md", site).follow()
+        site.sendgrid.find(b"Hello there")
+
+
+@declare("all")
+def imports():
+    """Those who declined or left are excluded"""
+    with Site() as site:
+        machine = relay(site)
+        Page("guides/imports.md", site).follow()
+        equal(sorted(re.findall(r"(\w+)@", machine.run("baton unsubscribes export"))), ["bob", "chris"], "excluded")
+        machine.run("baton suppressions list gone@example.net")
+
+
+def troubleshooting():
+    """The reader finds out why a message bounced, and the next one arrives"""
+    with Site() as site:
+        reject(site.sendgrid, UNKNOWN_USER, lambda _, step, to: step == "RCPT" and to == "ann@example.net")
+        machine = relay(site)
+        send(machine, "to a missing mailbox")
+        Page("operate/troubleshooting.md", site).follow()
+        site.sendgrid.script = site.sendgrid.answer
+        send(machine, "to the new mailbox")
+        site.sendgrid.find(b"to the new mailbox")
+
+
+@declare("all")
+def operation():
+    """Alerts arrive, settings change, the dashboard accepts its token, and cron's backup works"""
+    with Site() as site:
+        machine, endpoint = relay(site), Endpoint(site, port=8000, host=SERVICES)
+        Page("operate/monitoring.md", site).follow()
+        check(any(post.path == "/hooks/ops" for post in endpoint.posts), "the chat got no alert")
+        Page("operate/settings.md", site).follow()
+        Page("operate/backup.md", site).follow()
+        *_, user, job = machine.run("cat /etc/cron.d/baton-backup").split(maxsplit=6)
+        machine.run(shlex.join(["runuser", "-u", user, "--", "sh", "-c", job]))
+        Page("operate/dashboard.md", site).follow()
+        machine.run('curl -H "Authorization: Bearer $(cat /etc/baton/admin.token)" http://127.0.0.1:7480/api/v1/me')
+
+
+@declare("all")
+def stopping_mail():
+    """Held mail leaves only after its release"""
+    with Site() as site, Page("operate/stopping-mail.md", site) as page:
+        machine = relay(site, "--services api")
+        key = machine.run("baton key add shop --sender example.com").strip()
+        page.follow("queue list")
+        mail = json.dumps({"from": "shop@example.com", "to": "ann@example.net", "subject": "x", "text": "wrong prices"})
+        machine.run(f"curl -H 'Authorization: Bearer {key}' http://127.0.0.1:8025/api/v1/messages -d '{mail}'")
+        until(lambda: "ann@example.net" in machine.run("baton queue list --state held"), "the message is held")
+        page.follow()
+        site.sendgrid.find(b"wrong prices")
+
+
+@declare("all")
+def maintenance():
+    """A node of a cluster is restarted, and its package is installed again"""
+    with Site() as site:
+        machine = cluster(site)
+        Page("operate/restarts.md", site).follow()
+        machine.add_tool("dpkg", "#!/bin/sh\nexec tar -c -C / ./usr/bin/baton")
+        Page("operate/upgrading.md", site).follow()
+        send(machine, "afterwards")
+        site.sendgrid.find(b"afterwards")
+
+
+@declare("all")
+def hosts():
+    """A dead host's mail survives while hosts are replaced, added, removed and forgotten"""
+    with Site() as site, Page("operate/hosts.md", site) as page:
+        first = cluster(site)
+        site.machine(HOSTS[2]).run("baton queue hold --to-domain example.net --yes")
+        send(site.machine(HOSTS[2]), "from the dead host")
+        site.machine(HOSTS[2]).destroy()
+        page.follow("node forget")
+        site.machine(HOSTS[2]).destroy()
+        until(lambda: "node-down" in first.execute("baton status")[1], "the host is reported as down")
+        page.follow()
+        until(lambda: first.execute("baton leases")[0] == 0, "all mail has an owner")
+        first.run("baton queue release --to-domain example.net --yes")
+        site.sendgrid.find(b"from the dead host")
+
+
+main(install, first_message, one_node, three_hosts, containers, postfix, providers, fallback, domains,
+     provider_feedback, direct_delivery, printers, applications, aliases, http_api, opens_and_clicks, campaign, imports,
+     troubleshooting, operation, stopping_mail, maintenance, hosts)

@@ -1,11 +1,8 @@
-"""The commands of the manual's tutorials, and mocks of what they need outside Baton."""
+"""Mocks of what the manual's examples need outside Baton."""
 
-import re
 import ssl
-from pathlib import Path
 
 from hosted_provider import Provider, openssl
-from stage import ROOT
 
 HOSTS = {"ses": "email-smtp.eu-west-1.amazonaws.com", "sendgrid": "smtp.sendgrid.net"}
 
@@ -25,17 +22,6 @@ until baton nodes >/dev/null 2>&1; [ $? != 3 ]; do
     sleep 0.1
 done
 """
-
-
-def commands(page):
-    """Yields each command of a tutorial with its machine, which the last `# on …` comment names."""
-    text = Path(ROOT, "ops/docs", page).read_text().replace("\\\n", "")
-    machine = None
-    for line in "".join(re.findall(r"(?s)```sh\n(.*?)```", text)).splitlines():
-        if line.startswith("# on "):
-            machine = line.removeprefix("# on ")
-        else:
-            yield machine, line
 
 
 def certificate_for(stage, *more):

@@ -2,7 +2,7 @@ internal import Primitives
 internal import Routing
 internal import SMTP
 
-/// Keeps mail from waiting behind a slow upstream while another could take it (`ops/docs/failover.md`).
+/// Keeps mail from waiting behind a slow upstream while another could take it (`ops/docs/reference/failover.md`).
 extension Node {
     /// When to wake up for `reviewStalls`. Nil if there are no jobs, or in a cluster, where heartbeats cause enough ticks.
     var stallDeadline: Instant? { queue.jobs.count > 0 && cluster.otherNodes.isEmpty ? outbound.stalls.next : nil }

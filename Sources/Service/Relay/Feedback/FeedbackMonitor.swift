@@ -5,7 +5,7 @@ internal import Routing
 internal import Synchronization
 
 /// Finds feedback that does not work: events on this node's mail that are refused or match nothing, and mail that is never
-/// confirmed (`ops/docs/health.md`). Thread-safe.
+/// confirmed (`ops/docs/reference/health.md`). Thread-safe.
 package final class FeedbackMonitor: Sendable {
     private struct UpstreamEvidence {
         /// Hashes of recent recipients, each in the place that its low bits give.

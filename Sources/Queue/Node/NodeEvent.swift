@@ -109,7 +109,7 @@ package enum NodeEvent: Sendable {
     /// A report about a message that arrived after the upstream's 250.
     indirect case feedback(FeedbackEvent)
     /// Applies a report to a kept recipient. Answered by `.commandAnswer`, which `KeptVerdict` interprets.
-    indirect case report(Ticket, MatchedReport)
+    indirect case report(Ticket, RecipientReport)
     /// Discards a kept message, if this node owns its journal.
     case eraseKept(MessageID)
     /// A response or notification from the store that holds the suppression list.

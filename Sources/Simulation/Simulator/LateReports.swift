@@ -80,7 +80,7 @@ extension Simulation {
             $0.node?.committedJournals.contains { $0.journal == journal && $0.committed > 0 } == true
         }
         guard !holders.isEmpty else { return }
-        let matched = MatchedReport(report.event, message: id, recipient: position, journal: journal, mayResend: true)
+        let matched = RecipientReport(report.event, message: id, recipient: position, journal: journal, mayResend: true)
         let first = random.pick(holders)
         let owner = first.node?.owner(deciding: matched) ?? first.name
         guard let machine = holders.first(where: { $0.name == owner }) else { return }

@@ -5,7 +5,7 @@ internal import Routing
 internal import SMTP
 
 /// A report that was matched to one recipient of a message. It goes to the journal's owner before it is recorded.
-package struct MatchedReport: Sendable {
+package struct RecipientReport: Sendable {
     package var event: FeedbackEvent
     package var message: MessageID
     package var recipient: Int
@@ -19,7 +19,7 @@ package struct MatchedReport: Sendable {
     }
 }
 
-/// The response to a `MatchedReport`.
+/// The response to a `RecipientReport`.
 package enum KeptVerdict: Hashable, Sendable, Codable {
     /// This node does not know the message.
     case notKept
@@ -47,7 +47,7 @@ package enum KeptVerdict: Hashable, Sendable, Codable {
 /// Sends kept mail through another upstream, after a report or by command (`queue.md`, 'Kept mail').
 extension Node {
     /// The live peer that owns the report's journal and must decide the report; nil if this node can respond itself.
-    package func owner(deciding report: MatchedReport) -> String? {
+    package func owner(deciding report: RecipientReport) -> String? {
         guard let journal = journal(deciding: report), !journals.isOwned(journal),
             let owner = cluster.journals[journal]?.promise?.owner, peers.alive.contains(owner)
         else { return nil }
@@ -55,7 +55,7 @@ extension Node {
     }
 
     /// The journal whose owner decides the report; nil if the report cannot concern kept mail in this node's journals.
-    private func journal(deciding report: MatchedReport) -> JournalID? {
+    private func journal(deciding report: RecipientReport) -> JournalID? {
         // The owner may have activated the version, and kept mail, before this node has.
         guard versions.gate.marked >= 3 else { return nil }
         if let key = queue.key(of: report.message) { return queue[key].journal }
@@ -66,7 +66,7 @@ extension Node {
         return report.journal.flatMap { journals.contains($0) ? $0 : nil }
     }
 
-    mutating func decide(_ report: MatchedReport, _ ticket: Ticket) {
+    mutating func decide(_ report: RecipientReport, _ ticket: Ticket) {
         func respond(_ answer: CommandAnswer) { turn.emit(.commandAnswer(ticket, answer)) }
         guard let journal = journal(deciding: report) else {
             let isUnsure =
@@ -111,7 +111,7 @@ extension Node {
     }
 
     /// Cancels a waiting resend when the first upstream confirms the delivery late. Returns false if the resend has begun.
-    private mutating func withdrawResend(for report: MatchedReport, _ key: MessageKey, _ ticket: Ticket) -> Bool {
+    private mutating func withdrawResend(for report: RecipientReport, _ key: MessageKey, _ ticket: Ticket) -> Bool {
         let state = queue[key].recipients.state(report.recipient)
         guard report.event.kind == .delivered, report.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
             !outbound.isSettlingLate(key)

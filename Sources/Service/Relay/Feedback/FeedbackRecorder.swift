@@ -59,7 +59,7 @@ package final class FeedbackRecorder: Sendable {
         var log: @Sendable (FeedbackRecord) -> Void
         /// Stores reports for the history and for webhooks. Returns the reason for a failure, or nil on success.
         var publish: @Sendable ([MatchedReport]) async -> String?
-        var applyToKeptMail: @Sendable ([MatchedReport]) async -> [KeptVerdict]
+        var applyToKeptMail: @Sendable ([RecipientReport]) async -> [KeptVerdict]
         /// False while any node may run an older release, which does not replicate all of its reports.
         var areReportsShared: @Sendable () async -> Bool
     }

@@ -263,7 +263,7 @@ extension FeedbackRecorder {
     func applyToLocalKeptMail(_ reports: [MatchedReport]) async -> [KeptVerdict] {
         let matches = reports.map { report in
             report.keptRecipientIndex.map {
-                MatchedReport(
+                RecipientReport(
                     report.feedbackEvent, message: report.record.message, recipient: $0, journal: report.sent?.journal,
                     mayResend: report.record.source != "report" || report.event.tag?.recipient != nil)
             }

@@ -6,7 +6,7 @@ extension NodeHost {
     private static let deliveryReportRetries = 20
 
     /// Applies delivery reports to mail that is kept for resending. Returns once the frames are committed. Call it on the loop.
-    func applyToKeptMail(_ matches: [MatchedReport]) async -> [KeptVerdict] {
+    func applyToKeptMail(_ matches: [RecipientReport]) async -> [KeptVerdict] {
         var verdicts = matches.map { _ in KeptVerdict.tryAgain }
         for round in 0...NodeHost.deliveryReportRetries where verdicts.contains(.tryAgain) && !isStopped {
             // Most causes of `.tryAgain`, such as an uncommitted frame or a takeover, last only milliseconds.

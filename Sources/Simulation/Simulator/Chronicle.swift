@@ -293,12 +293,12 @@ extension Simulation {
         guard !disk.changed.isEmpty else { return }
         for id in disk.changed {
             dirty.insert(id)
-            guard let file = disk.files[id], file.noted < file.frames.count else { continue }
-            for frame in file.frames[file.noted...] {
+            guard let file = disk.files[id], file.recorded < file.frames.count else { continue }
+            for frame in file.frames[file.recorded...] {
                 let place = Chronicle.Place(epoch: frame.epoch, offset: frame.offset)
                 chronicles[id]?.written[place]?.holders |= 1 << UInt64(disk.number)
             }
-            disk.files[id]?.noted = file.frames.count
+            disk.files[id]?.recorded = file.frames.count
         }
         disk.changed = []
     }

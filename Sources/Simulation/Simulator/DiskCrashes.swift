@@ -103,7 +103,7 @@ extension SimulatedDisk {
         // If the last frame ends with zeros, `bytes` may lack them, because they look like unwritten space. Add them back.
         let lacking = Int(frames.last?.end ?? 0) - file.bytes.count
         if lacking > 0 { files[journal]?.bytes.append(contentsOf: repeatElement(0, count: lacking)) }
-        files[journal]?.noted = min(file.noted, frames.count)
+        files[journal]?.recorded = min(file.recorded, frames.count)
         files[journal]?.agreed = min(file.agreed, frames.count)
         if result?.damage != nil { files[journal]?.isDamagedUnseen = true }
     }

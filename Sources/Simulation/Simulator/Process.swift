@@ -139,7 +139,7 @@ extension Simulation {
         random = chance
         // Recount the disk's frames, because a truncation that was requested may not have happened.
         for journal in machine.disk.files.keys {
-            machine.disk.files[journal]?.noted = 0
+            machine.disk.files[journal]?.recorded = 0
             machine.disk.changed.insert(journal)
         }
         for id in links.keys.filter({ $0.machine == machine.index }).sorted() { cutByDeath(id) }

@@ -136,7 +136,7 @@ extension NodeEffect {
         case .commandAnswer(let ticket, _): 16 ^ ticket.number << 8
         case .recorded(let ticket, _): 17 ^ ticket.number << 8
         case .forgotten, .asked, .answered, .suppressions, .quarantineChanged, .findHosts: 18
-        case .logEvent: 19
+        case .log: 19
         case .drainSessions: 20
         case .admitSessions: 21
         case .drained: 22

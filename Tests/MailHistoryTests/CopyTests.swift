@@ -22,7 +22,7 @@ struct CopyTests {
     /// Copies every segment, one row per page, and stops after so many pages.
     func copy(from source: Bench, to target: Bench, pages: Int = .max) throws {
         let day = RowKey.day(of: source.start)
-        let ids = try source.history.segments(of: day).keys.sorted().compactMap { ULID(text: $0) }
+        let ids = try source.history.segmentPositions(of: day).keys.sorted().compactMap { ULID(text: $0) }
         let totals = try source.history.totals(of: ids, day: day)
         var (next, left) = (Int64?.some(-1), pages)
         while let after = next {
@@ -45,7 +45,7 @@ struct CopyTests {
                 try copy(from: source, to: target, pages: pages)
                 try target.read(from: first, subject: "words")
                 let day = RowKey.day(of: source.start)
-                if try target.history.segments(of: day) != source.history.segments(of: day) {
+                if try target.history.segmentPositions(of: day) != source.history.segmentPositions(of: day) {
                     try copy(from: source, to: target)
                 }
                 #expect(

@@ -113,7 +113,7 @@ extension MailEvent {
             "timestamp": .literal("\(time.milliseconds / 1000).\(fraction)"),
             "recipient": .text(recipient), "tags": .texts(message.tags), "user-variables": .pairs(message.metadata),
             "message": message.flags.contains(.test)
-                ? message.mailgunTest(id: mailgunMessageID)
+                ? message.mailgunTestModeMessage(id: mailgunMessageID)
                 : .object(["headers": .object(["message-id": .text(mailgunMessageID), "to": .text(recipient)])]),
             "severity": .optional(mailgunSeverity ?? ""), "reason": .optional(reason),
             "delivery-status": isFailure || kind == .delivered ? status : .absent, "url": link, "ip": .optional(client),

@@ -14,7 +14,7 @@ extension MessageFacts {
         headers += attachments.map { Pair(MessageFacts.attachment, $0.type + "\n" + $0.name) }
     }
 
-    func mailgunTest(id: String) -> JSON {
+    func mailgunTestModeMessage(id: String) -> JSON {
         let attachments = headers.filter { $0.name == MessageFacts.attachment }.compactMap {
             $0.value.split(atFirst: "\n")
         }

@@ -23,14 +23,14 @@ struct JournalMerge {
                     merged[journal.id] = journal
                     continue
                 }
-                merged[journal.id] = JournalMerge.better(known, journal)
+                merged[journal.id] = JournalMerge.moreAuthoritative(known, journal)
             }
         }
         return merged.values.map { settled($0, disks) }.sorted { $0.id < $1.id }
     }
 
     /// The view of the owner with the highest epoch is preferred, then a claimant's, then a replica's.
-    private static func better(
+    private static func moreAuthoritative(
         _ a: StatusAnswer.JournalAnswer, _ b: StatusAnswer.JournalAnswer
     ) -> StatusAnswer.JournalAnswer {
         func rank(_ journal: StatusAnswer.JournalAnswer) -> (Int, UInt64) {

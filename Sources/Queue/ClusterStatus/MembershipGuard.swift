@@ -39,7 +39,7 @@ package struct MembershipGuard {
         }
         if names.contains(status.from) { return "\(status.from) cannot remove itself; run this on \(serving[0])" }
         guard let next = names.first else { return nil }
-        if node(next)?.alive == false, let stranding = stranding(without: next) { return stranding }
+        if node(next)?.alive == false, let stranding = strandedMailObjection(without: next) { return stranding }
         // Only a journal's owner moves its copies, and a drained node owns nothing.
         for journal in journals(on: next) where journal.holdsMail {
             let others = journal.copies.filter { $0.node != next && !$0.lost }.map(\.node)
@@ -79,7 +79,7 @@ package struct MembershipGuard {
             }
             return objection(toRemoving: [name]) ?? remainingWork(on: name)
         }
-        guard !acceptsLoss, let reason = lackOfMajority ?? stranding(without: name) else { return nil }
+        guard !acceptsLoss, let reason = lackOfMajority ?? strandedMailObjection(without: name) else { return nil }
         return "nothing was done: \(reason). If the disk is permanently lost: baton node forget \(name) --accept-loss, "
             + "and then baton journal salvage"
     }
@@ -92,7 +92,7 @@ package struct MembershipGuard {
     }
 
     /// Why mail needs this node, which is down.
-    private func stranding(without name: String) -> String? {
+    private func strandedMailObjection(without name: String) -> String? {
         let down = status.nodes.filter { !$0.alive }.map(\.name)
         let advice = "start \(down.listed("or")) again, and use baton node remove"
         if down.count >= status.copies.wanted { return "all copies of some mail may be on \(down.listed()); \(advice)" }

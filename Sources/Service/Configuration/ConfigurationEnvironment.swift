@@ -222,14 +222,14 @@ private final class EnvironmentSettings {
         let names = known.compactMap { $0.name.removing(prefix: "BATON_") }
         return ProcessEnvironment.names.compactMap { variable in
             guard let name = variable.removing(prefix: "BATON_"), !names.contains(name),
-                let best = Self.meant(by: name, of: names)
+                let best = Self.closestName(to: name, of: names)
             else { return nil }
             return ConfigurationProblem(path: variable, line: 0, text: "unknown variable; did you mean BATON_\(best)?")
         }
     }
 
     /// Prefers a name whose words were shortened or extended (`PASS`, `USERNAME`) to one with fewer different letters.
-    private static func meant(by name: String, of names: [String]) -> String? {
+    private static func closestName(to name: String, of names: [String]) -> String? {
         let words = name.replacing(bytes: "DASHBOARD", with: "ADMIN").split(bytes: "_")
         let similar = names.first { known in
             let others = known.split(bytes: "_")

@@ -10,7 +10,7 @@ extension Plan {
     package init(seed: UInt64, nodes: Int = 1, mutant: String? = nil) {
         var random = SeededRandom(seed: nodes == 1 ? seed : seed &* 31 &+ UInt64(nodes))
         var configuration = Plan.configuration(upstreams: random.number(1...3), seed: random.next())
-        Plan.vary(&configuration, &random)
+        Plan.randomize(&configuration, &random)
         if nodes > 1 { Plan.configureCluster(&configuration, nodes, &random) }
         configuration.mutations = Set([mutant.flatMap { Mutation(rawValue: $0) }].compactMap { $0 })
         let duration =
@@ -102,7 +102,7 @@ extension Plan {
         }
     }
 
-    private static func vary(_ configuration: inout NodeConfiguration, _ random: inout SeededRandom) {
+    private static func randomize(_ configuration: inout NodeConfiguration, _ random: inout SeededRandom) {
         if random.chance(0.5) { configuration.retry = [.seconds(20), .minutes(2), .minutes(10)] }
         if random.chance(0.3) { configuration.lifetime = .minutes(Int64(random.number(5...200))) }
         if random.chance(0.3) { configuration.nullSenderLifetime = .minutes(Int64(random.number(5...200))) }

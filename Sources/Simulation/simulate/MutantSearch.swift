@@ -38,7 +38,7 @@ enum MutantSearch {
         let last = options.first &+ UInt64(options.seeds) - 1
         let shared = Shared(Progress(next: options.first))
         await withTaskGroup(of: Void.self) { group in
-            for job in 0..<options.jobs { group.addTask { hunt(name, job, options, last, shared) } }
+            for job in 0..<options.jobs { group.addTask { searchForFailure(name, job, options, last, shared) } }
         }
         guard let caught = shared.progress.withLock({ $0.caught }) else {
             say("| \(name) | not caught | \(options.seeds) |")
@@ -49,7 +49,7 @@ enum MutantSearch {
         return 0
     }
 
-    private static func hunt(
+    private static func searchForFailure(
         _ mutant: String, _ job: Int, _ options: Options, _ last: UInt64, _ shared: Shared
     ) {
         while true {

@@ -162,7 +162,7 @@ struct DeliveryTests {
     }
 
     @Test("a drain, or switching its upstream off, takes back what was handed ahead", arguments: [false, true])
-    func takenBack(drains: Bool) throws {
+    func withdrawnSinceTick(drains: Bool) throws {
         let (probe, ids) = try waitingForDisk(messages: 8)
         probe.diskAnswers = .atOnce
         if drains { probe.feed(.drain) } else { probe.enable("up", false) }

@@ -249,7 +249,7 @@ struct RefusalTests {
     }
 
     @Test("at most ten messages an hour of one client and provider are shown to a second upstream")
-    func opinions() throws {
+    func secondOpinions() throws {
         let probe = NodeProbe("one", "two") { $0.upstreams[0].maximumConnections = 40 }.started()
         let ids = (0..<40).map { probe.submit(to: "r\($0)@example.net").id }
         var passedOn = 0

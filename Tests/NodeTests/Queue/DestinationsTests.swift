@@ -29,7 +29,7 @@ struct DestinationsTests {
 
         @discardableResult
         mutating func park(user: UInt64 = 1, accepted: Int64 = 0, hasSender: Bool = true) -> ParkedKey {
-            guard let key = all.limited(dead) else { preconditionFailure("it is not backed off") }
+            guard let key = all.backedOffDestination(dead) else { preconditionFailure("it is not backed off") }
             next += 2
             return all.park(
                 MessageKey(slot: next, generation: 1), for: FairKey(user: user, destination: 0),
@@ -44,7 +44,7 @@ struct DestinationsTests {
         }
 
         mutating func end(hadEvidence: Bool = true) {
-            guard let key = all.limited(dead) else { return }
+            guard let key = all.backedOffDestination(dead) else { return }
             all.ended(key, hadEvidence: hadEvidence, at: now)
         }
 
@@ -55,14 +55,14 @@ struct DestinationsTests {
     func counting() {
         var bench = Bench()
         bench.fail(4)
-        #expect(bench.all.limited(bench.dead) == nil && bench.all.count == 1)
+        #expect(bench.all.backedOffDestination(bench.dead) == nil && bench.all.count == 1)
         bench.all.succeeded(address("other@dead.EXAMPLE"), at: bench.now)
         #expect(bench.all.isEmpty)
         bench.fail(4)
-        #expect(bench.all.limited(bench.dead) == nil)
+        #expect(bench.all.backedOffDestination(bench.dead) == nil)
         bench.fail()
-        #expect(bench.all.limited(address("x@dead.example")) != nil)
-        #expect(bench.all.limited(address("x@alive.example")) == nil)
+        #expect(bench.all.backedOffDestination(address("x@dead.example")) != nil)
+        #expect(bench.all.backedOffDestination(address("x@alive.example")) == nil)
     }
 
     @Test("failures of long ago do not count")
@@ -71,9 +71,9 @@ struct DestinationsTests {
         bench.fail(4)
         bench.advance(.hours(2))
         bench.fail(4)
-        #expect(bench.all.limited(bench.dead) == nil)
+        #expect(bench.all.backedOffDestination(bench.dead) == nil)
         bench.fail()
-        #expect(bench.all.limited(bench.dead) != nil)
+        #expect(bench.all.backedOffDestination(bench.dead) != nil)
     }
 
     @Test("one probe when its time has come, and twice the wait after each that fails, up to a quarter of an hour")
@@ -214,7 +214,7 @@ struct DestinationsTests {
             }
         }
         let null = bench.park(accepted: 5, hasSender: false)
-        let key = try #require(bench.all.limited(bench.dead))
+        let key = try #require(bench.all.backedOffDestination(bench.dead))
         #expect(bench.all.oldest(.withoutSender, of: key) == null)
         while let least = waiting.min(by: { $0.accepted < $1.accepted })?.accepted {
             guard let oldest = bench.all.oldest(.withSender, of: key),
@@ -243,7 +243,7 @@ struct DestinationsTests {
         fail("dead.example", 5)
         for number in 0..<Destinations.limit + 1000 { fail("d\(number).example", 1) }
         #expect(all.count == Destinations.limit)
-        #expect(all.limited(address("r@dead.example")) != nil)
+        #expect(all.backedOffDestination(address("r@dead.example")) != nil)
         #expect(all.known(address("r@d\(Destinations.limit + 999).example")) != nil)
     }
 

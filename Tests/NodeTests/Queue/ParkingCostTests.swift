@@ -47,7 +47,7 @@ struct ParkingCostTests {
         func unpark(in node: inout Node) { node.waits.leaveParked(left, of: key, in: &node.queue, probe.now) }
         unpark(in: &probe.node)
         #expect(probe.status.parked == 49)
-        probe.node.park(&left, of: key, probe.now)
+        probe.call { $0.waits.park(&left, of: key, &$0.queue, $0.router, &$0.egress, probe.now) }
         #expect(left.isEmpty && probe.status.parked == 50)
         probe.command(.hold, probe.node.queue[key].id)
         #expect(probe.status.parked == 0)
@@ -57,8 +57,7 @@ struct ParkingCostTests {
     func release() throws {
         _ = try parked()
         for address in addresses.prefix(50) { probe.node.waits.destinations.succeeded(address, at: probe.now.instant) }
-        var effects: [NodeEffect] = []
-        probe.node.reviewDestinations(probe.now, &effects)
+        probe.call { $0.reviewDestinations() }
         #expect(probe.status.parked == 40)
         probe.advance(.zero)
         #expect(probe.status.parked == 0)

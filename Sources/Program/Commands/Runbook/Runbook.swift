@@ -21,12 +21,12 @@ struct Runbook: Codable, Equatable, Sendable {
                 return Runbook(
                     name: String(blocks.first ?? ""),
                     title: title.prefix(1).lowercased() + title.dropFirst().dropLast(title.hasSuffix(".") ? 1 : 0),
-                    text: blocks.dropFirst(2).map(refilled).joined(separator: "\n\n"))
+                    text: blocks.dropFirst(2).map(rewrapped).joined(separator: "\n\n"))
             }
     }
 
     /// Refills a paragraph or a numbered list to the width of the terminal output.
-    private static func refilled(_ block: Substring) -> String {
+    private static func rewrapped(_ block: Substring) -> String {
         var items: [(marker: Substring, text: String)] = []
         for line in block.split(separator: "\n") {
             if let marker = line.prefixMatch(of: /\d+\.\x20/)?.output {

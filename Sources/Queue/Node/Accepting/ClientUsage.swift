@@ -30,7 +30,7 @@ package struct ClientUsage: Sendable {
         case reports
         /// Counts of rejected messages. `opinions`: retried at a second upstream. `confirmations`: rejected there too. `spam`:
         /// rejected there as spam.
-        case opinions, confirmations, spam
+        case secondOpinions, confirmations, spam
     }
 
     /// The limit on local counters, about 15 MB. Beyond it, new clients are neither counted nor limited until others have been idle

@@ -40,7 +40,7 @@ extension Deduplicator {
     /// Reports the last accepts of a journal that this node has lost. The clients get a 451 and will resubmit, although the
     /// journal's next owner may have their messages.
     func reportLastAccepts(in id: JournalID, _ cluster: ClusterNode, _ turn: inout Turn) {
-        let last = accepts.counted(RecentAccepts.lastSeconds, at: turn.now.instant) { $0.journal == id }
+        let last = accepts.counted(RecentAccepts.replyWindow, at: turn.now.instant) { $0.journal == id }
         guard !last.isEmpty else { return }
         send(acceptReportPeers(cluster), of: last, by: cluster.settings.me, &turn)
     }
@@ -81,7 +81,7 @@ extension Deduplicator {
     private mutating func lastAccepts(of peer: ReplicaID, _ journals: JournalTable, _ now: Now) -> [RecentAccepts.Entry]
     {
         let accepter = accepts.number(of: peer)
-        return accepts.counted(RecentAccepts.lastSeconds, at: now.instant) { entry in
+        return accepts.counted(RecentAccepts.replyWindow, at: now.instant) { entry in
             journals[entry.journal]?.accepter == accepter
         }
     }

@@ -195,7 +195,7 @@ extension Node {
         if router.hasConditions { queue[key].match(routes: router.marks(for: RouteFacts(record))) }
         journals.add(key, size: size, to: journal, of: queue)
         guard !record.headerFields.isEmpty else { return key }
-        if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.recordMarkedMail() }
+        if StoredField.events.occurs(in: record.headerFields) { journals[journal]?.events.recordMailWithEvents() }
         if watchesSenders, !queue[key].categories.isEmpty { senders.learn(record.categoryNames) }
         return key
     }
@@ -213,7 +213,7 @@ extension Node {
             turn.emit(.answer(ticket, .queued(queue[key].id)))
         }
         let offset = queue[key].offset
-        journals.withAnswered(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
+        journals.withAnsweredOffsets(in: queue[key].journal) { $0.observe(upTo: offset + 1) }
         if let name = logEvent.key { duplicates.announce(name, of: key, queue, cluster, &turn) }
         arrivals.dropCommitted(queue)
         turn.log(.accepted(logEvent, took: now.instant - since))

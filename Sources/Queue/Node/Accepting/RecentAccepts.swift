@@ -20,7 +20,7 @@ struct RecentAccepts: Sendable {
     }
 
     /// A client receives its 250 within this time of the accept, or never.
-    static let lastSeconds = Duration.seconds(10)
+    static let replyWindow = Duration.seconds(10)
     static let memory = Duration.minutes(15)
     /// The most entries in `counting`, and in each accepting node's list of undoubted accepts. The oldest are dropped first.
     static let limit = 100_000
@@ -50,7 +50,7 @@ struct RecentAccepts: Sendable {
             return count(entry)
         }
         while let first = accepters[accepter].last.first,
-            entry.at - first.at > RecentAccepts.lastSeconds || accepters[accepter].last.count >= RecentAccepts.limit
+            entry.at - first.at > RecentAccepts.replyWindow || accepters[accepter].last.count >= RecentAccepts.limit
         {
             _ = accepters[accepter].last.popFirst()
         }
@@ -76,7 +76,7 @@ struct RecentAccepts: Sendable {
     func remembered(in journal: JournalID, after offset: UInt64, at now: Instant) -> [MessageID] {
         let last = accepters.flatMap { accepter in (0..<accepter.last.count).map { accepter.last[$0] } }
         let entries =
-            last.filter { now - $0.at <= RecentAccepts.lastSeconds }
+            last.filter { now - $0.at <= RecentAccepts.replyWindow }
             + counted(RecentAccepts.memory, at: now) { $0.journal == journal }
         return entries.filter { $0.journal == journal && $0.end > offset }.map(\.id)
     }

@@ -41,10 +41,10 @@ struct Lane: ~Copyable, Sendable {
     private var refusedCount = Int.max
     /// The number of jobs that were dequeued since the last tick but could not be sent. When it reaches `QueueReview.perTurn`, the
     /// lane pauses until the next tick, because the rest of the queue may be just as unsendable.
-    private var takenBack = 0
+    private var withdrawnSinceTick = 0
     /// When mail was last postponed because a daily limit at this upstream was reached, and that mail's mailbox provider.
     private(set) var lackedQuota: (provider: ProviderID, at: Instant)?
-    var isPaused: Bool { takenBack >= QueueReview.perTurn }
+    var isPaused: Bool { withdrawnSinceTick >= QueueReview.perTurn }
     let isDirect: Bool
     /// With direct delivery, jobs wait here, and not in `first`, `retries`, `fresh` or `paced`.
     var sites = Sites()
@@ -224,7 +224,7 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// Moves a queue to the end of the round-robin order, after one of its jobs has passed the limits.
-    mutating func servedPaced(_ provider: ProviderID?) {
+    mutating func rotatePacedQueue(_ provider: ProviderID?) {
         pacedTurn = (pacedTurn + 1) % 10
         if let index = paced.firstIndex(where: { $0.provider == provider }) { paced.append(paced.remove(at: index)) }
     }
@@ -236,13 +236,13 @@ struct Lane: ~Copyable, Sendable {
     }
 
     /// The earliest time at which a limit is checked again.
-    func nextPaced() -> Instant? {
+    func nextLimitCheck() -> Instant? {
         if isDirect { return sites.turns.nextLimitCheck }
         return paced.isEmpty ? nil : paced.lazy.map(\.until).min()
     }
 
     /// Whether any job waits for a limit.
-    var isPaced: Bool { nextPaced() != nil }
+    var isPaced: Bool { nextLimitCheck() != nil }
 
     func waitsForLimit(_ standing: Standing) -> Bool {
         switch standing {
@@ -300,11 +300,11 @@ struct Lane: ~Copyable, Sendable {
     private static let longestPause = Duration.seconds(4)
 
     mutating func tick(at now: Instant) {
-        takenBack = 0
+        withdrawnSinceTick = 0
         if let until = retriesPausedUntil, until <= now { retriesPausedUntil = nil }
     }
 
-    mutating func countTakenBack() { takenBack += 1 }
+    mutating func countWithdrawn() { withdrawnSinceTick += 1 }
 
     /// Returns false, without pausing, if earlier pauses have not helped.
     mutating func pauseRetries(random: inout SeededRandom, at now: Instant) -> Bool {
@@ -316,9 +316,9 @@ struct Lane: ~Copyable, Sendable {
     }
 
     mutating func resetRetryPauses() { retryPauses = 0 }
-    mutating func beginRetry() { busyRetries += 1 }
+    mutating func countRetryInFlight() { busyRetries += 1 }
 
-    mutating func endRetry() {
+    mutating func countRetryEnded() {
         assert(busyRetries > 0)
         busyRetries -= 1
     }

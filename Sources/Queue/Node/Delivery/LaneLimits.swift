@@ -26,7 +26,7 @@ extension Lane {
     ) {
         switch reserve(key, &queue, &router, now) {
         case .granted:
-            servedPaced(source)
+            rotatePacedQueue(source)
             queue.jobs[key].wait(
                 at: enqueue(
                     key, for: queue.jobs[key].fairKey, priority: queue.jobs[key].priority,
@@ -38,7 +38,7 @@ extension Lane {
             // The job's provider has gained or lost a limit, so the job changes queues. A whole backlog may do the same, so
             // count each move against the lane's work limit per tick.
             pace(key, &queue, &router, until: until)
-            countTakenBack()
+            countWithdrawn()
         }
     }
 
@@ -63,7 +63,7 @@ extension Lane {
         let taken = router.limits.reserve(
             upstream: index, provider: queue.jobs[key].provider, recipients: nextRecipients(of: key, queue),
             isPaced: isThrottled(key, &queue, &router, now), at: now.instant)
-        if taken == .granted { queue.jobs[key].takeToken() }
+        if taken == .granted { queue.jobs[key].holdReservation() }
         return taken
     }
 
@@ -87,17 +87,17 @@ extension Lane {
         min(queue.jobs[key].recipients.count, maximumRecipients)
     }
 
-    mutating func returnToken(of job: inout Job, to limits: inout Limits, at now: Instant) {
-        guard job.hasToken else { return }
+    mutating func returnReservation(of job: inout Job, to limits: inout Limits, at now: Instant) {
+        guard job.hasReservation else { return }
         limits.giveBack(
             upstream: index, provider: job.provider, recipients: min(job.recipients.count, maximumRecipients), at: now)
-        job.releaseToken()
+        job.releaseReservation()
     }
 
     /// Updates the counts for a job that has left the queues, and returns its reservation.
     mutating func dismiss(_ job: inout Job, _ limits: inout Limits, at now: Instant) {
         count(-1, of: job.provider)
-        returnToken(of: &job, to: &limits, at: now)
+        returnReservation(of: &job, to: &limits, at: now)
         job.leaveLane()
     }
 

@@ -23,9 +23,9 @@ struct Orphan: Sendable {
         for (recipient, result) in zip(recipients, results) {
             switch result.outcome {
             case .delivered(let reply):
-                record.results.append(.final(.delivered, recipient, reply, isReportedOn: source.isReportedOn))
+                record.results.append(.finalResult(.delivered, recipient, reply, isReportedOn: source.isReportedOn))
             case .failed(let reply) where !isAboutAccess(reply, at: result.stage, classifier) && !softBounce:
-                record.results.append(.final(.failed, recipient, reply))
+                record.results.append(.finalResult(.failed, recipient, reply))
             default: break
             }
         }
@@ -50,8 +50,8 @@ extension Settlement {
         for (recipient, verdict) in verdicts {
             switch verdict {
             case .delivered(let reply):
-                record.results.append(.final(.delivered, recipient, reply, isReportedOn: isReportedOn))
-            case .failed(let reply): record.results.append(.final(.failed, recipient, reply))
+                record.results.append(.finalResult(.delivered, recipient, reply, isReportedOn: isReportedOn))
+            case .failed(let reply): record.results.append(.finalResult(.failed, recipient, reply))
             default: break
             }
         }
@@ -78,7 +78,7 @@ extension LateOutcome {
 }
 
 extension Journal.RecipientResult {
-    fileprivate static func final(
+    fileprivate static func finalResult(
         _ status: Journal.RecipientResult.Status, _ recipient: UInt32, _ reply: Reply, isReportedOn: Bool = false
     ) -> Journal.RecipientResult {
         var result = Journal.RecipientResult(

@@ -80,13 +80,15 @@ extension Node {
         let lane = connection.lane
         outbound.remove(id, &queue, &router, now)
         for assignment in connection.assignments {
-            endStale(assignment, connection.source, "the upstream closed the idle connection")
+            endUnsentTransaction(assignment, connection.source, "the upstream closed the idle connection")
         }
         pump(lane)
     }
 
     /// Ends a transaction that the upstream never saw, so that another connection takes its job.
-    mutating func endStale(_ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, _ reason: String) {
+    mutating func endUnsentTransaction(
+        _ assignment: LaneConnection.Assignment, _ source: LaneConnection.Source, _ reason: String
+    ) {
         let result = SMTP.RecipientResult(.notSent(.connectionLost(reason), nil), at: .mail)
         settle(assignment, source, results: Array(repeating: result, count: assignment.recipients.count), isStale: true)
     }

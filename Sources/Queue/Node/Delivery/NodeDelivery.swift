@@ -76,16 +76,16 @@ extension Node {
                 movedToRetries += 1
                 continue
             }
-            if takeBackUnsendable(key, lane) {
-                outbound.lanes[lane].countTakenBack()
+            if withdrawIfUnsendable(key, lane) {
+                outbound.lanes[lane].countWithdrawn()
                 continue
             }
             if let lack = outbound.connections[id.key].lack(
                 for: queue[queue.jobs[key].message], to: queue.jobs[key].recipients,
                 mayDowngrade: queue.jobs[key].mayDowngrade)
             {
-                let isFinal = outbound.isLackFinal(for: key, at: lane, queue, router)
-                queue.jobs[key].recordLack(lack, at: isFinal ? .max : .only(lane))
+                let isFinal = outbound.isMissingCapabilityFinal(for: key, at: lane, queue, router)
+                queue.jobs[key].recordMissingCapability(lack, at: isFinal ? .max : .only(lane))
                 outbound.leaveLane(key, lane, &queue, &router, now)
                 place(key)
                 continue
@@ -98,7 +98,7 @@ extension Node {
                 return outbound.reconnect(id, for: key, &queue, &router, &turn)
             }
             outbound.lanes[lane].count(-1, of: queue.jobs[key].provider)
-            queue.jobs[key].releaseToken()
+            queue.jobs[key].releaseReservation()
             let sender = outbound.lanes[lane].replacesNullSender ? configuration.senderOfReports : nil
             return outbound.transact(key, on: id, reportSender: sender, &queue, &journals, &router, &turn)
         }
@@ -106,14 +106,14 @@ extension Node {
     }
 
     /// Ends a job if, while it was queued, a rule has come to apply, its destination was backed off, or its window has closed.
-    mutating func takeBackUnsendable(_ key: JobKey, _ lane: Int) -> Bool {
-        if takeBackForRule(key, lane) { return true }
+    mutating func withdrawIfUnsendable(_ key: JobKey, _ lane: Int) -> Bool {
+        if withdrawIfRuleApplies(key, lane) { return true }
         guard !waits.destinations.isEmpty || router.hasWindows else { return false }
         let provider = queue.jobs[key].provider
-        let reserved = queue.jobs[key].hasToken ? outbound.lanes[lane].nextRecipients(of: key, queue) : nil
+        let reserved = queue.jobs[key].hasReservation ? outbound.lanes[lane].nextRecipients(of: key, queue) : nil
         guard
-            !waits.destinations.isEmpty && waits.parkLimited(of: key, &queue, router, &egress, now)
-                || router.hasWindows && waits.takeBackLate(key, &queue, router, now)
+            !waits.destinations.isEmpty && waits.parkBackedOffRecipients(of: key, &queue, router, &egress, now)
+                || router.hasWindows && waits.withdrawIfWindowClosed(key, &queue, router, now)
         else { return false }
         outbound.lanes[lane].count(-1, of: provider)
         if let reserved {
@@ -123,7 +123,7 @@ extension Node {
     }
 
     /// Bounces a job that no upstream of its route can carry without altering the message.
-    mutating func refuseForLack(_ key: JobKey) {
+    mutating func bounceForMissingCapability(_ key: JobKey) {
         let reply = queue.jobs[key].lack ?? Reply(550, 5, 6, 3, "No next server can accept this message")
         let verdict: Verdict = configuration.softBounce ? .deferred(reply) : .failed(reply)
         end(key, with: queue.jobs[key].recipients.map { ($0, verdict) })
@@ -149,7 +149,7 @@ extension Node {
         if var next = stranded {
             // If a concurrency limit closed the connection, do not count that as a failure of the pipelined message.
             if router.monitor.health[lane].isConcurrencyLimited { next.isAhead = true }
-            endStale(next, source, "the connection ended before this transaction started")
+            endUnsentTransaction(next, source, "the connection ended before this transaction started")
         }
         pump(lane)
         if wasPipelined, state == .serving, outbound.mayAssignAhead(to: id, queue, &router, now) { assignJob(to: id) }

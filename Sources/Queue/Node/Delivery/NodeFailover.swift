@@ -50,7 +50,9 @@ extension Node {
 
     private mutating func decide(after failure: Failure, _ job: JobKey) -> FailoverPolicy.Decision {
         if FailoverPolicy.confirmsSpam(failure, after: queue.jobs[job].failures ?? []) {
-            if let hold = clients.confirmSpam(failure, job, queue, router, records, now) { writeOwn([hold.write]) }
+            if let hold = clients.confirmSpam(failure, job, queue, router, records, now) {
+                writeInternalRecords([hold.write])
+            }
             return .bounce
         }
         outbound.applyRetryBudget(to: job, isTemporary: !failure.reply.isPermanent, &queue, router, now)

@@ -25,7 +25,7 @@ extension Node {
             let key = settlement.message
             mark(queue[key].id, recipients: unanswered, in: queue[key].journal, .noResult)
         }
-        waits.expireLate(&settlement, &queue, router, clock, configuration, now)
+        waits.expireIfPastLifetime(&settlement, &queue, router, clock, configuration, now)
         settlement.isLate = waits.lifetimes.isWarningDue(queue[settlement.message], clock, now)
         settlement.needsNotice = configuration.bounces.send && settlement.isReportDue(queue[settlement.message])
         if settlement.isLate, !settlement.needsNotice {
@@ -150,7 +150,7 @@ extension Node {
         let key = queue.jobs[job].message
         waits.removeJob(job, &queue, now)
         queue.scheduleAfterJob(key, at: now.instant)
-        if queue[key].jobs == 0 { carryOutPending(key) }
+        if queue[key].jobs == 0 { applyPendingCommand(key) }
     }
 
     // MARK: Committed

@@ -46,7 +46,7 @@ extension Node {
         let text = String(reply.description.prefix(Suppression.maximumReason))
         let until = now.wall + configuration.suppressions.outageDeferral
         let write = RecordWrite(key: ProviderOutages.recordKey(provider), value: Array(text.utf8), expiry: until)
-        guard writeOwn([write], logging: .providerOutage(provider, reply: text)) else { return }
+        guard writeInternalRecords([write], logging: .providerOutage(provider, reply: text)) else { return }
         outages.requestReview(at: now.instant)
         reviewOutages()
     }

@@ -132,7 +132,8 @@ extension Node {
         if limited == nil {
             // Blame the recipient's domain only if no other host or upstream is left that might still succeed, and a relay host
             // does not defer all domains. A probe always counts, so that parked mail can expire.
-            let isOutage = router.monitor.results[lane].defersEverything && queue.jobs[assignment.job].countedBy == nil
+            let isOutage =
+                router.monitor.results[lane].defersEverything && queue.jobs[assignment.job].backedOffDestination == nil
             let mayBlame = source.isDirect ? settlement.continuing.isEmpty : !failsOver && !isOutage
             waits.recordDomainResults(
                 assignment, results, isDirect: source.isDirect, mayBlame: mayBlame, &queue, &router, configuration,

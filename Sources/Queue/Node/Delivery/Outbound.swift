@@ -60,7 +60,7 @@ struct Outbound: ~Copyable, Sendable {
 
     /// Whether a late outcome is waiting for the message to be read from disk. During that wait, the message has no job or pending
     /// command that marks it as busy.
-    func isSettlingLate(_ key: MessageKey) -> Bool {
+    func isSettlingWithoutJob(_ key: MessageKey) -> Bool {
         settling.values.contains { $0.message == key && $0.job == nil }
     }
 

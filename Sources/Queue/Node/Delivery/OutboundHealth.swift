@@ -168,7 +168,7 @@ extension Outbound {
             found.evidence.isFirstTry = first.tries <= 1
             found.evidence.isMessageRejected = found.failed.contains(where: \.failure.isUnexplainedRejection)
             found.evidence.isKnownDestinationFault =
-                found.isOfDestination && waits.destinations.known(first.address) != nil
+                found.blamesDestination && waits.destinations.known(first.address) != nil
                 && !router.monitor.results[lane].defersEverything
         }
         if let (kind, reply) = found.objection {
@@ -234,7 +234,7 @@ extension Outbound {
     }
 
     /// The lanes of the configured upstreams, and of removed ones that still have open connections.
-    func shownLanes(_ router: Router) -> [Int] {
+    func lanesInStatus(_ router: Router) -> [Int] {
         lanes.indices.filter { !router.monitor.health[$0].isRemoved || lanes[$0].pool.open > 0 }
     }
 }

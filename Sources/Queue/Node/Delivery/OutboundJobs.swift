@@ -101,7 +101,9 @@ extension Outbound {
 
     /// Whether a message that the upstream cannot carry may use no other: a large message must not bypass a scanner. The operator's
     /// own `maximumMessageSize` does send mail elsewhere.
-    func isLackFinal(for key: JobKey, at lane: Int, _ queue: borrowing MessageQueue, _ router: Router) -> Bool {
+    func isMissingCapabilityFinal(for key: JobKey, at lane: Int, _ queue: borrowing MessageQueue, _ router: Router)
+        -> Bool
+    {
         let limit = lanes[lane].upstream.maximumMessageSize?.bytes ?? .max
         return router.monitor.authoritative.has(upstream: lane) && queue[queue.jobs[key].message].contentCount <= limit
     }

@@ -110,7 +110,7 @@ extension Outbound {
             if lanes[index].isPaused { next.bringForward(to: now.instant) }
             if lanes[index].hasReady() { next.bringForward(to: router.monitor.health[index].holdOpeningUntil) }
             // A rate-limited job whose wait has already ended is waiting for a connection, so it needs no deadline.
-            if let at = lanes[index].nextPaced(), at > now.instant { next.bringForward(to: at) }
+            if let at = lanes[index].nextLimitCheck(), at > now.instant { next.bringForward(to: at) }
             next.bringForward(to: nextIdleTimeout(index)?.at)
         }
         return next

@@ -24,7 +24,7 @@ extension Outbound {
         let attempt = queue[message].beginAttempt(for: recipients, at: upstream)
         queue.jobs[key].begin(on: id)
         stalls.recordActivity(at: turn.now.instant)
-        if queue.jobs[key].isRetry { lanes[lane].beginRetry() }
+        if queue.jobs[key].isRetry { lanes[lane].countRetryInFlight() }
         let assignment = LaneConnection.Assignment(
             id: transaction, job: key, attempt: attempt, recipients: recipients, provider: queue.jobs[key].provider,
             isRetry: queue.jobs[key].isRetry, began: turn.now.instant, queued: queue.jobs[key].queued,
@@ -40,7 +40,7 @@ extension Outbound {
         )
         _ = journals.append(record, to: journal)
         let offset = queue[message].offset
-        journals.withAnswered(in: journal) { $0.record(upTo: offset &+ 1) }
+        journals.withAnsweredOffsets(in: journal) { $0.record(upTo: offset &+ 1) }
         journals.follow(journal, by: .attempt(id, transaction: transaction))
         turn.emit(
             .transact(
@@ -166,7 +166,7 @@ extension Outbound {
         isStale: Bool, _ router: inout Router, _ now: Now
     ) -> TransactionState? {
         let lane = source.lane
-        if assignment.isRetry { lanes[lane].endRetry() }
+        if assignment.isRetry { lanes[lane].countRetryEnded() }
         if isStale {
             router.limits.giveBack(
                 upstream: lane, provider: assignment.provider, recipients: assignment.recipients.count, at: now.instant)

@@ -8,7 +8,7 @@ internal import SMTP
 extension Outbound {
 
     /// The most jobs per connection that may hold a reservation while they wait for a connection.
-    private static let grantedAhead = 2
+    private static let reservationsPerConnection = 2
 
     /// The upstreams of the job's route that it cannot use only because their daily quota is exhausted.
     func upstreamsWithoutQuota(for key: JobKey, isNullSender: Bool, _ queue: borrowing MessageQueue, _ router: Router)
@@ -22,18 +22,18 @@ extension Outbound {
     }
 
     /// Ends a job that was just taken from its lane, if it lacks quota there. Its message is routed again in the next turn.
-    mutating func takeBackForQuota(
+    mutating func withdrawIfQuotaExhausted(
         _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
         _ now: Now
     ) -> Bool {
-        guard !queue.jobs[key].hasToken, lacksQuota(key, lane, queue, router),
+        guard !queue.jobs[key].hasReservation, lacksQuota(key, lane, queue, router),
             queue[queue.jobs[key].message].pendingCommand == nil
         else { return false }
         let message = queue.jobs[key].message
         leaveLane(key, lane, &queue, &router, now)
         waits.returnRecipients(of: key, to: message, &queue, now)
         queue.scheduleAfterJob(message, at: now.instant)
-        lanes[lane].countTakenBack()
+        lanes[lane].countWithdrawn()
         return true
     }
 
@@ -59,8 +59,8 @@ extension Outbound {
         _ key: JobKey, _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits,
         _ now: Now
     ) -> Bool {
-        if queue.jobs[key].hasToken { return true }
-        if takeBackForQuota(key, lane, &queue, &router, &waits, now) { return false }
+        if queue.jobs[key].hasReservation { return true }
+        if withdrawIfQuotaExhausted(key, lane, &queue, &router, &waits, now) { return false }
         return lanes[lane].reserveOrPace(key, &queue, &router, now)
     }
 
@@ -68,14 +68,14 @@ extension Outbound {
     mutating func releasePaced(
         _ lane: Int, _ queue: inout MessageQueue, _ router: inout Router, _ waits: inout Waits, _ now: Now
     ) {
-        guard let next = lanes[lane].nextPaced(), next <= now.instant else { return }
+        guard let next = lanes[lane].nextLimitCheck(), next <= now.instant else { return }
         // Make all queues due together. Otherwise the one whose wait happens to end first would get every token.
         lanes[lane].recheckLimits(at: now.instant)
-        let enough = max(4, Self.grantedAhead * router.monitor.health[lane].allowedConnections)
+        let enough = max(4, Self.reservationsPerConnection * router.monitor.health[lane].allowedConnections)
         while lanes[lane].readyCount < enough, !lanes[lane].isPaused,
             let (key, source) = lanes[lane].popPaced(at: now.instant)
         {
-            if takeBackForQuota(key, lane, &queue, &router, &waits, now) { continue }
+            if withdrawIfQuotaExhausted(key, lane, &queue, &router, &waits, now) { continue }
             lanes[lane].requeuePaced(key, from: source, &queue, &router, now)
         }
     }

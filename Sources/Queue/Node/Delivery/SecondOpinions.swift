@@ -8,10 +8,10 @@ internal import SMTP
 extension ClientUsage {
 
     /// The cluster-wide limit on second opinions for one user or client address at one provider.
-    private static let opinions = Rate(10, .messages, per: .hours(1))
+    private static let secondOpinions = Rate(10, .messages, per: .hours(1))
 
     /// When two upstreams have both rejected this many messages as spam, the sender's mail to that provider is held.
-    private static let spamToHold = 10.0
+    private static let spamRejectionsBeforeHold = 10.0
 
     /// Counts a rejection as spam that a second upstream has confirmed by rejecting the message too.
     mutating func confirmSpam(
@@ -19,10 +19,10 @@ extension ClientUsage {
         _ now: Now
     ) -> MailRule? {
         let first = queue.jobs[job].failures?.first { $0.cause == .spam } ?? second
-        let sender = opinionKey(job, rejectedBy: first.upstream, queue, router)
-        add(.confirmations, of: .judged(sender), within: [Self.opinions], at: now.wall)
+        let sender = secondOpinionKey(job, rejectedBy: first.upstream, queue, router)
+        add(.confirmations, of: .judged(sender), within: [Self.secondOpinions], at: now.wall)
         guard second.cause == .spam else { return nil }
-        return countSpam(of: judgedSender(job, queue, router), second.reply, records, now)
+        return countSpam(of: responsibleSender(job, queue, router), second.reply, records, now)
     }
 
     /// Decides whether a job that was rejected as spam may try a second upstream. Once the sender has reached the limit on second
@@ -32,26 +32,30 @@ extension ClientUsage {
     ) -> FailoverPolicy.Decision {
         let mail = queue.mail(of: job)
         if router.monitor.rejectsGoodMail(lane, like: mail, at: now.instant) { return .failOver }
-        let sender = opinionKey(job, rejectedBy: lane, queue, router)
-        if reserve(.opinions, of: .judged(sender), within: [Self.opinions], at: now.wall) == nil {
+        let sender = secondOpinionKey(job, rejectedBy: lane, queue, router)
+        if reserve(.secondOpinions, of: .judged(sender), within: [Self.secondOpinions], at: now.wall) == nil {
             return .failOver
         }
-        let confirmed = used(.confirmations, of: .judged(sender), per: Self.opinions.period, at: now.wall)
-        let asked = used(.opinions, of: .judged(sender), per: Self.opinions.period, at: now.wall)
+        let confirmed = used(.confirmations, of: .judged(sender), per: Self.secondOpinions.period, at: now.wall)
+        let asked = used(.secondOpinions, of: .judged(sender), per: Self.secondOpinions.period, at: now.wall)
         return confirmed >= asked ? .bounce : .retryLater
     }
 
     /// Whose second opinions the job uses. A relay host judges the mail to all small domains itself, so those share one limit.
-    private func opinionKey(_ job: JobKey, rejectedBy lane: Int, _ queue: borrowing MessageQueue, _ router: Router)
+    private func secondOpinionKey(
+        _ job: JobKey, rejectedBy lane: Int, _ queue: borrowing MessageQueue, _ router: Router
+    )
         -> String
     {
         let isRelayed = router.upstreams[lane].kind != .mx
-        return judgedSender(job, at: isRelayed ? router.providers.name(queue.jobs[job].provider) : nil, queue, router)
-            .key
+        return responsibleSender(
+            job, at: isRelayed ? router.providers.name(queue.jobs[job].provider) : nil, queue, router
+        )
+        .key
     }
 
     /// The party responsible for a message: its user, or else its client address. The envelope sender could be forged.
-    private func judgedSender(
+    private func responsibleSender(
         _ job: JobKey, at provider: String? = nil, _ queue: borrowing MessageQueue, _ router: Router
     ) -> MailRule.Subject {
         let key = queue.jobs[job].message
@@ -66,9 +70,10 @@ extension ClientUsage {
     private mutating func countSpam(of sender: MailRule.Subject, _ reply: Reply, _ records: ClusterRecords, _ now: Now)
         -> MailRule?
     {
-        add(.spam, of: .judged(sender.key), within: [Self.opinions], at: now.wall)
-        let count = used(.spam, of: .judged(sender.key), per: Self.opinions.period, at: now.wall)
-        guard count >= Self.spamToHold, records.value(MailRule.key(suspending: sender), at: now.wall) == nil
+        add(.spam, of: .judged(sender.key), within: [Self.secondOpinions], at: now.wall)
+        let count = used(.spam, of: .judged(sender.key), per: Self.secondOpinions.period, at: now.wall)
+        guard count >= Self.spamRejectionsBeforeHold,
+            records.value(MailRule.key(suspending: sender), at: now.wall) == nil
         else { return nil }
         return MailRule(
             sender, .hold, by: Node.ownName, reason: "two upstreams rejected \(Int(count)) messages as spam: \(reply)",

@@ -8,7 +8,7 @@ struct TransactionFindings {
     /// The recipients that may fail over.
     var failed: [FailedRecipient] = []
     /// Whether a rejection's wording blames the recipients' domain.
-    var isOfDestination = false
+    var blamesDestination = false
     /// Whether the upstream rejected Baton's account or denied relaying.
     var isAccessRefused = false
     /// A refusal that may concern only this node's address.
@@ -52,7 +52,7 @@ struct TransactionFindings {
         if judgement.isRefusal { evidence.refusal = reply }
         if judgement.lowersReputation { evidence.block = reply }
         if judgement.throttles { evidence.throttledAt = stage }
-        if judgement.blamesDestination { isOfDestination = true }
+        if judgement.blamesDestination { blamesDestination = true }
         if judgement.deniesAccess { isAccessRefused = true }
         if judgement.deniesNode { denial = reply }
         if let kind = judgement.objection { objection = (kind, reply) }

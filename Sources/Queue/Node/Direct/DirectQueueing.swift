@@ -12,7 +12,7 @@ extension Outbound {
         _ key: JobKey, _ lane: Int, atHead: Bool, hosts: MailHosts? = nil, _ queue: inout MessageQueue,
         _ router: inout Router, _ now: Now
     ) {
-        lanes[lane].returnToken(of: &queue.jobs[key], to: &router.limits, at: now.instant)
+        lanes[lane].returnReservation(of: &queue.jobs[key], to: &router.limits, at: now.instant)
         let domain = queue.domain(of: key)
         if queue.jobs[key].direct == nil,
             let hosts = hosts ?? lanes[lane].sites.lookups.hosts(of: domain, at: now.instant)

@@ -34,7 +34,7 @@ extension Node {
         guard !outbound.lanes[lane].sites.isPumping else { return }
         outbound.lanes[lane].sites.beginPumping()
         // Make all limits due together. Otherwise the line whose wait happens to end first would get every token.
-        if let next = outbound.lanes[lane].nextPaced(), next <= now.instant {
+        if let next = outbound.lanes[lane].nextLimitCheck(), next <= now.instant {
             outbound.lanes[lane].recheckLimits(at: now.instant)
         }
         while !outbound.lanes[lane].isPaused {
@@ -66,7 +66,7 @@ extension Node {
             jobs: while let key = outbound.lanes[lane].sites.first(at: site, isAtNextHost: isAtNextHost) {
                 guard !outbound.lanes[lane].isPaused else { return outbound.lanes[lane].sites.touch(site) }
                 switch step(key, at: site, lane, allowed: allowed, hasTurn: hasTurn) {
-                case .removed: outbound.lanes[lane].countTakenBack()
+                case .removed: outbound.lanes[lane].countWithdrawn()
                 case .started:
                     if hasTurn { outbound.lanes[lane].sites.turns.used(by: site) }
                     hasTurn = false
@@ -88,7 +88,8 @@ extension Node {
     private mutating func step(_ key: JobKey, at site: SiteKey, _ lane: Int, allowed: Int, hasTurn: Bool) -> Step {
         guard let mail = queue.jobs[key].direct else { return applyLookup(to: key, at: site, lane) }
         func dequeue() { outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: mail.isAtNextHost) }
-        if takeBackUnsendable(key, lane) || outbound.takeBackForQuota(key, lane, &queue, &router, &waits, now) {
+        if withdrawIfUnsendable(key, lane) || outbound.withdrawIfQuotaExhausted(key, lane, &queue, &router, &waits, now)
+        {
             dequeue()
             return .removed
         }
@@ -131,7 +132,7 @@ extension Node {
         outbound.lanes[lane].sites.removeFirst(at: site, isAtNextHost: false)
         switch result {
         case .success(let hosts): outbound.enterSite(key, lane, atHead: false, hosts: hosts, &queue, &router, now)
-        case .failure where takeBackUnsendable(key, lane): break
+        case .failure where withdrawIfUnsendable(key, lane): break
         case .failure(let failure):
             endWithoutSession(key, lane, failure.reply, remote: failure.remote, mayFailOver: false)
         }

@@ -26,7 +26,7 @@ struct SiteHealth: Sendable {
 
     /// How long failures are remembered.
     static let memory = Duration.minutes(10)
-    private static let limitMemory = Duration.minutes(1)
+    private static let limitLifetime = Duration.minutes(1)
 
     private var backOffs: [String: BackOff] = [:]
     private var connectionLimits: [String: (count: Int, until: Instant)] = [:]
@@ -68,7 +68,7 @@ struct SiteHealth: Sendable {
     }
 
     mutating func limitConnections(of source: String, to count: Int, at now: Instant) {
-        connectionLimits[source] = (count, now + Self.limitMemory)
+        connectionLimits[source] = (count, now + Self.limitLifetime)
     }
 
     mutating func failedAtNextHost(at now: Instant) { nextHostFailed = now }

@@ -37,7 +37,7 @@ extension Node {
         }
         guard mayWrite(4) else {
             // Older owners record nothing, so their whole queue would be listed after the upgrade.
-            if !unanswered.isEmpty { journals.withAnswered(in: id) { $0.observe(upTo: held.end) } }
+            if !unanswered.isEmpty { journals.withAnsweredOffsets(in: id) { $0.observe(upTo: held.end) } }
             return []
         }
         for key in unanswered { mark(queue[key].id, in: id, .noReply) }
@@ -52,7 +52,7 @@ extension Node {
         guard state == .serving, !diskSpace.isLow else { return }
         let owned = journals.all.filter { cluster.isActive($0) && !journals.isBeingScanned($0) }
         for id in owned {
-            guard let end = journals.withAnswered(in: id, { $0.review() ? $0.end : nil }) else { continue }
+            guard let end = journals.withAnsweredOffsets(in: id, { $0.review() ? $0.end : nil }) else { continue }
             journals.appendAnswered(upTo: end, to: id, versions)
         }
         let named = cluster.gossip.known.compactMap { gossipValue(PossibleDuplicates.gossipKey, of: $0) }

@@ -91,7 +91,7 @@ extension Node {
         // The session would end a transaction pipelined behind another's final dot only after the reply to that dot. Ending it here
         // is safe, because the node never permits the final dot of a transaction that it has ended.
         guard let next = outbound.takePipelined(transaction, from: id) else { return }
-        endStale(
+        endUnsentTransaction(
             next, outbound.connections[id.key].source,
             "the connection stopped responding before this transaction started")
     }

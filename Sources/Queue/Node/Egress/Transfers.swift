@@ -27,10 +27,10 @@ struct Transfers: Sendable {
     /// number of journals, the current journal's tenure grows by this much for each journal that this node holds.
     private static let tenurePerJournal = Duration.milliseconds(100)
     /// The tenure of a journal that has delivered nothing since its takeover. Repeated takeovers double it, up to four times.
-    private static let fruitlessTenure = Duration.seconds(8)
+    private static let tenureWithoutDelivery = Duration.seconds(8)
     /// How long a nomination stays in the report after the release. Gossip keeps only the latest report, which a busy peer
     /// may miss.
-    private static let nominationMemory = Duration.seconds(10)
+    private static let nominationLifetime = Duration.seconds(10)
 
     private var running: [JournalID: Transfer] = [:]
     private var turnover: [JournalID: Turnover] = [:]
@@ -77,7 +77,7 @@ struct Transfers: Sendable {
             return time >= max(Self.minimumTenure, Self.tenurePerJournal * heldJournals)
         }
         // A rolling restart during an outage causes a few takeovers, which should not delay the handover further.
-        guard time >= Self.fruitlessTenure * (1 << min(max(takeovers - 3, 0), 4)) else { return false }
+        guard time >= Self.tenureWithoutDelivery * (1 << min(max(takeovers - 3, 0), 4)) else { return false }
         // Each takeover restarts the wait for late outcomes, so a journal that kept moving would never retry uncertain mail.
         return takeovers <= 7 || time >= Node.lateOutcomeTimeout + .minutes(1) || !hasUncertainMail()
     }
@@ -101,7 +101,7 @@ struct Transfers: Sendable {
         released = released.suffix(Self.maximumTransfers - 1) + [(nomination, now)]
     }
 
-    mutating func expireReleases(at now: Instant) { released.removeAll { now - $0.at >= Self.nominationMemory } }
+    mutating func expireReleases(at now: Instant) { released.removeAll { now - $0.at >= Self.nominationLifetime } }
 
     // MARK: Taking over
 

@@ -114,7 +114,7 @@ extension Node {
     private mutating func withdrawResend(for report: RecipientReport, _ key: MessageKey, _ ticket: Ticket) -> Bool {
         let state = queue[key].recipients.state(report.recipient)
         guard report.event.kind == .delivered, report.mayResend, !state.isFinished, queue[key].pendingCommand == nil,
-            !outbound.isSettlingLate(key)
+            !outbound.isSettlingWithoutJob(key)
         else { return false }
         if case .busy(let job) = state, !outbound.withdrawAndUndoTry(job, of: key, &queue, &router, &waits, now) {
             return false

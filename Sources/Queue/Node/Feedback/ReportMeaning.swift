@@ -8,18 +8,18 @@ internal import SMTP
 extension Router {
     /// Whether another upstream may succeed with a bounced message, and may be given it.
     mutating func deservesResend(_ event: FeedbackEvent) -> Bool {
-        let fault = upstreamsFault(event)
+        let fault = upstreamFaultCause(event)
         guard fault != nil || event.cause == .provider else { return false }
         return fault == .permission || monitor.authoritative & mask(of: [event.upstream]) == 0
     }
 
-    private mutating func upstreamsFault(_ event: FeedbackEvent) -> Failure.Cause? {
+    private mutating func upstreamFaultCause(_ event: FeedbackEvent) -> Failure.Cause? {
         FailoverPolicy.cause(ofReport: event.smtpReply, typed: event.cause, meaning(of: event))
     }
 
     /// What a deferral means for a later expiry. One that gives no reason leaves the earlier reason in place.
     mutating func deferral(_ event: FeedbackEvent, after earlier: KeptMail.Deferral?) -> KeptMail.Deferral {
-        if upstreamsFault(event) != nil { return .blocked }
+        if upstreamFaultCause(event) != nil { return .blocked }
         return event.receiversReply == nil && event.cause != .mailbox ? earlier ?? .deferred : .deferred
     }
 
@@ -46,7 +46,7 @@ extension Router {
             monitor.record(.confirmedKept(mail), of: lane, at: turn.now.instant)
             return
         }
-        guard let cause = upstreamsFault(event) else { return }
+        guard let cause = upstreamFaultCause(event) else { return }
         let failure = Failure(upstream: lane, reply: event.smtpReply, stage: .finalDot, cause: cause)
         let route = route(of: recipient, key, queue, rules, turn.now)
         let ejected = monitor.blame(

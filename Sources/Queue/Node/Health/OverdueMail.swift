@@ -178,7 +178,7 @@ struct OverdueSurvey {
             let isThrottled = node.router.isThrottled(message.senderKey, at: index, now.instant)
             reason.text = isThrottled ? "throttled by the upstream" : "a sending limit is reached"
             isMoving = !isThrottled
-        } else if job.hasToken || job.place != .ready(upstream: index) {
+        } else if job.hasReservation || job.place != .ready(upstream: index) {
             // Behind a very low limit, the previous delivery is long ago.
             isMoving = isMoving || node.outbound.lanes[index].isPaced
         }

@@ -18,7 +18,7 @@ extension ClusterNode {
     }
 
     /// Whether one of the journal's replicas is on a disk that was replaced or forgotten.
-    func isLacking(_ id: JournalID) -> Bool {
+    func hasLostReplica(_ id: JournalID) -> Bool {
         let known = otherNodes + [settings.me]
         return journals[id]?.replicas.contains { !known.contains($0) } ?? false
     }

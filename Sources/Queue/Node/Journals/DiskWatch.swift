@@ -9,7 +9,7 @@ struct DiskWatch: Sendable {
     private static let slowCount = 3
     private static let slowWindow = Duration.seconds(30)
     /// How long a report of a full disk stays valid. The disk thread repeats it every second.
-    private static let fullMemory = Duration.seconds(3)
+    private static let fullReportValidity = Duration.seconds(3)
 
     /// The disk confirmed a write since the last sample.
     private var hasProgressed = false
@@ -49,7 +49,7 @@ struct DiskWatch: Sendable {
     /// - Parameter interval: The longest normal time between two ticks. A longer gap means that the whole process was paused or
     ///   starved of CPU, so the excess is not counted against the disk.
     mutating func sample(isPending: Bool, interval: Duration, limit: Duration, at now: Instant) {
-        let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullMemory } ?? true
+        let isPending = isPending && lastFull.map { now - $0 > DiskWatch.fullReportValidity } ?? true
         if let pendingAt, isPending, !hasProgressed {
             let elapsed = min(now - pendingAt, interval)
             waited += elapsed

@@ -3,14 +3,14 @@ internal import Primitives
 /// The owner's view of how far the collector has copied the events in a journal's frames to the event log.
 struct EventCollection: Sendable {
     /// Whether any message in the journal asks for its events to be recorded, even without a webhook.
-    private(set) var hasMarkedMail = false
+    private(set) var hasMailWithEvents = false
     private(set) var collected: UInt64 = 0
     /// The journal's end when the next checkpoint became due. That checkpoint waits until `collected` reaches this offset.
     private var barrier: UInt64?
     /// The messages that finished after the offset `collected`, each with the journal's end at that moment.
     private var finished = Deque<(end: UInt64, id: MessageID, size: UInt64)>()
 
-    mutating func recordMarkedMail() { hasMarkedMail = true }
+    mutating func recordMailWithEvents() { hasMailWithEvents = true }
     mutating func resetBarrier() { barrier = nil }
     mutating func recordFinished(_ id: MessageID, size: UInt64, at end: UInt64) { finished.append((end, id, size)) }
 

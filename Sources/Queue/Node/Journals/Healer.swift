@@ -48,7 +48,7 @@ struct Healer: Sendable {
     func beginPass(_ placement: Placement, maySingleGrow: Bool, _ journals: JournalTable, _ cluster: ClusterNode)
         -> Pass
     {
-        let owned = journals.all.filter { isHealed($0, journals, cluster) }.sorted()
+        let owned = journals.all.filter { isEligibleForHealing($0, journals, cluster) }.sorted()
         let copying = owned.filter { cluster.journals[$0]?.owner?.joining != nil }
         return Pass(owned: owned, placement: placement, maySingleGrow: maySingleGrow, copying: copying)
     }
@@ -104,7 +104,7 @@ struct Healer: Sendable {
         return bytes <= cluster.settings.healRate / 4
     }
 
-    private func isHealed(_ id: JournalID, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
+    private func isEligibleForHealing(_ id: JournalID, _ journals: JournalTable, _ cluster: ClusterNode) -> Bool {
         cluster.settings.has(.changeInTakeover)
             ? journals.isOwned(id) : cluster.isActive(id) && !journals.isFinished(id)
     }

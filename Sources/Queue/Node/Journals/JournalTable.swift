@@ -252,7 +252,7 @@ struct JournalTable: Sendable {
         held[key].usage.finish(size: size)
     }
 
-    mutating func withAnswered<Value>(in id: JournalID, _ body: (inout AnsweredOffsets) -> Value) -> Value {
+    mutating func withAnsweredOffsets<Value>(in id: JournalID, _ body: (inout AnsweredOffsets) -> Value) -> Value {
         body(&held[key(id)].answered)
     }
 
@@ -266,7 +266,7 @@ struct JournalTable: Sendable {
         held[key].unfinished -= change
     }
 
-    func hasMarkedMail(_ id: JournalID) -> Bool { held[key(id)].events.hasMarkedMail }
+    func hasMailWithEvents(_ id: JournalID) -> Bool { held[key(id)].events.hasMailWithEvents }
 
     func usage(of id: JournalID) -> JournalUsage? { index(id).map { held[keys[$0]].usage } }
 

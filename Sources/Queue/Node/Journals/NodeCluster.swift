@@ -7,7 +7,7 @@ internal import SMTP
 extension Node {
     /// Passes an event to the core and handles its effects. Requests for I/O are forwarded to the host.
     mutating func run(_ event: ClusterEvent) {
-        if !journals.unwritten.isEmpty { writeAppended() }
+        if !journals.unwritten.isEmpty { flushAppendedFrames() }
         carryOut(cluster.handle(event, at: now.instant))
     }
 

@@ -30,7 +30,9 @@ extension Node {
         guard versions.gate.active < versions.gate.readable.upperBound else { return }
         versions.noticeExistingCluster(&cluster, &turn)
         if recovery.isOver, versions.isAutomaticVersionDue(cluster, records, configuration, now) {
-            writeOwn([RecordWrite(key: RecordKey.version(VersionGate.automatic), value: Array(Node.ownName.utf8))])
+            writeInternalRecords([
+                RecordWrite(key: RecordKey.version(VersionGate.automatic), value: Array(Node.ownName.utf8))
+            ])
         }
         versions.advance(cluster, records, configuration, &turn)
     }

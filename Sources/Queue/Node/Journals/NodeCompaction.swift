@@ -78,7 +78,7 @@ extension Node {
             retained.formUnion(recent.prefix(configuration.compaction.capacity - retained.count))
         }
         // Compaction drops the attempts that implied it.
-        journals.appendAnswered(upTo: journals.withAnswered(in: id) { $0.end }, to: id, versions)
+        journals.appendAnswered(upTo: journals.withAnsweredOffsets(in: id) { $0.end }, to: id, versions)
         journals.repeatCursor(of: id, turn)
         let start = journals.end(of: id)
         let end = journals.append(.checkpoint(retained: retained.sorted()), to: id, then: .nothing)

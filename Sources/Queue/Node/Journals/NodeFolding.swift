@@ -24,7 +24,7 @@ extension Node {
             guard let key = queue.key(of: attempt.message), queue[key].journal == id else { return }
             queue[key].fold(attempt)
             let offset = queue[key].offset
-            journals.withAnswered(in: id) { $0.record(upTo: offset &+ 1) }
+            journals.withAnsweredOffsets(in: id) { $0.record(upTo: offset &+ 1) }
         case .outcome(let outcome):
             for result in outcome.results where cluster.lateOutcomes.count > 0 {
                 cluster.dropLateOutcome(

@@ -24,7 +24,7 @@ extension Node {
         guard journals.upcoming == nil else { return }
         if let current = journals.current {
             // Replace a journal that has permanently lost a copy, but only if a full set of live replicas is available.
-            guard cluster.isLacking(current), let replicas = replicasForNewJournal(now),
+            guard cluster.hasLostReplica(current), let replicas = replicasForNewJournal(now),
                 Set(cluster.live(at: now.instant)).isSuperset(of: replicas)
             else { return }
         }
@@ -69,11 +69,11 @@ extension Node {
     mutating func appendForCore(_ record: Record, to id: JournalID, then pending: Pending = .nothing) {
         journals.append(record, to: id, then: pending)
         journals.recordClusterFrame(in: id)
-        writeAppended()
+        flushAppendedFrames()
     }
 
     /// Passes the unwritten frames to the core, so that a turn's frames go to the disk and the replicas in one batch.
-    mutating func writeAppended() {
+    mutating func flushAppendedFrames() {
         while let id = journals.popUnwritten() {
             guard let new = journals.takeUnwritten(of: id), !new.bytes.isEmpty else { continue }
             queue.cache(new.bytes, at: new.start, for: new.accepts, now.instant)
@@ -135,7 +135,7 @@ extension Node {
             openJournal()
         }
         guard let next = journals.upcoming, cluster.isActive(next),
-            end >= limit || unfinished >= mostUnfinished || cluster.isLacking(id)
+            end >= limit || unfinished >= mostUnfinished || cluster.hasLostReplica(id)
         else { return }
         journals.switchToUpcoming()
         journals.checkReplicaSpace(cluster)

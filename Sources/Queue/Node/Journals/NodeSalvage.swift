@@ -26,7 +26,7 @@ extension Node {
             var record = old.acceptRecord(replacing: original)
             do {
                 let new = try accept(&record, prefix: [], content: bytes, in: current)
-                journals.carryOver(from: old, to: new, &queue, now)
+                journals.restoreRecipientStates(from: old, to: new, &queue, now)
             } catch {
                 damage.report(
                     "message \(record.id): its envelope is too large (\(error)); it remains in the damaged file")

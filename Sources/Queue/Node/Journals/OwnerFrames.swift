@@ -70,7 +70,9 @@ extension JournalTable {
     }
 
     /// Copies the recipients' tries, due times, redirects and holds from the damaged journal to the new one.
-    mutating func carryOver(from old: borrowing Message, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now) {
+    mutating func restoreRecipientStates(
+        from old: borrowing Message, to key: MessageKey, _ queue: inout MessageQueue, _ now: Now
+    ) {
         let unfinished = old.recipients.filter { !$0.isFinished }
         let results = queue[key].inherit(unfinished, marks: old.marks, now)
         for start in stride(from: 0, to: results.count, by: Settlement.recipientsPerOutcome) {
@@ -120,6 +122,6 @@ extension JournalTable {
     mutating func appendAnswered(upTo offset: UInt64, to id: JournalID, _ versions: ClusterVersion) {
         guard versions.mayWrite(4), unfinishedCount(in: id) > 0 else { return }
         append(.answered(upTo: offset), to: id, then: .nothing)
-        withAnswered(in: id) { $0.record(upTo: offset) }
+        withAnsweredOffsets(in: id) { $0.record(upTo: offset) }
     }
 }

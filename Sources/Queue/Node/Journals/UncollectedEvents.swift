@@ -18,7 +18,7 @@ extension JournalTable {
     }
 
     private func awaitsCollection(_ id: JournalID, _ records: ClusterRecords, _ turn: Turn) -> Bool {
-        (hasMarkedMail(id) || records.has(kind: Node.webhookKind)) && !turn.has(.eventsUncollected)
+        (hasMailWithEvents(id) || records.has(kind: Node.webhookKind)) && !turn.has(.eventsUncollected)
     }
 
     mutating func recordFinished(

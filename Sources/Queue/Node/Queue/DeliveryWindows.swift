@@ -23,7 +23,9 @@ extension Waits {
 
     /// Ends a dequeued job if its delivery window has closed since its try began, and returns true. A try that began while the
     /// window was closed was forced by an operator, and proceeds.
-    mutating func takeBackLate(_ key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ now: Now) -> Bool {
+    mutating func withdrawIfWindowClosed(_ key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ now: Now)
+        -> Bool
+    {
         let (route, begun) = (queue.jobs[key].route, queue.jobs[key].begun)
         guard !queue.jobs[key].hasBegun, router.opening(route: route, after: now.wall) != nil,
             router.opening(route: route, after: begun) == nil

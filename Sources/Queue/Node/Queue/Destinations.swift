@@ -112,7 +112,7 @@ struct Destinations: Sendable {
         return key
     }
 
-    func limited(_ address: Address) -> DestinationKey? {
+    func backedOffDestination(_ address: Address) -> DestinationKey? {
         guard let key = known(address), all[key].phase != .counting else { return nil }
         return key
     }
@@ -382,7 +382,7 @@ struct Destinations: Sendable {
 
     /// Counts a failed connection to an upstream as a try of the parked messages that have no other upstream.
     mutating func recordUpstreamFailure(_ reply: Reply, at time: WallTime) {
-        for key in waitedFor { add(FailedProbe(destination: key, reply: reply, begun: time, isOfUpstream: true)) }
+        for key in waitedFor { add(FailedProbe(destination: key, reply: reply, begun: time, isCausedByUpstream: true)) }
     }
 }
 
@@ -407,5 +407,5 @@ struct FailedProbe: Sendable {
     let begun: WallTime
     /// Whether the failure was an unreachable upstream. It then applies only to messages without another usable
     /// upstream.
-    var isOfUpstream = false
+    var isCausedByUpstream = false
 }

@@ -35,7 +35,7 @@ struct Job: Sendable {
     private(set) var place = Place.unplaced
     /// The backed-off destination whose concurrency window this job counts against. `hasEvidence` says whether the job has shown
     /// that destination to work or to defer.
-    private(set) var countedBy: DestinationKey?
+    private(set) var backedOffDestination: DestinationKey?
     private(set) var hasEvidence = false
     /// The job's position in its lane, while it is ready.
     private(set) var standing = Lane.Standing.none
@@ -53,7 +53,7 @@ struct Job: Sendable {
     /// Whether all rejections in this try were permanent.
     private(set) var isRefusedPermanently = true
     /// Whether the job holds a reservation of its upstream's limits.
-    private(set) var hasToken = false
+    private(set) var hasReservation = false
     /// The upstream and source address that this try prefers.
     private(set) var greylisting: Greylisting?
     /// How often the job was repeated in this try because of a concurrency limit.
@@ -70,8 +70,8 @@ extension Job {
     mutating func move(to place: Place) { self.place = place }
     mutating func wait(at standing: Lane.Standing) { self.standing = standing }
     mutating func moveToRetries() { isRetry = true }
-    mutating func takeToken() { hasToken = true }
-    mutating func releaseToken() { hasToken = false }
+    mutating func holdReservation() { hasReservation = true }
+    mutating func releaseReservation() { hasReservation = false }
 
     mutating func leaveLane() {
         place = .unplaced
@@ -88,8 +88,8 @@ extension Job {
         var part = self
         part.recipients = recipients
         part.leaveLane()
-        part.hasToken = false
-        part.countedBy = nil
+        part.hasReservation = false
+        part.backedOffDestination = nil
         return part
     }
 
@@ -144,16 +144,16 @@ extension Job {
         hasBegun = false
     }
 
-    mutating func recordLack(_ reply: Reply, at upstreams: Router.Mask) {
+    mutating func recordMissingCapability(_ reply: Reply, at upstreams: Router.Mask) {
         lacking |= upstreams
         lack = reply
     }
 
-    mutating func forgetLacks() { lacking = 0 }
+    mutating func forgetMissingCapabilities() { lacking = 0 }
 
     mutating func allowDowngrade() {
         mayDowngrade = true
-        forgetLacks()
+        forgetMissingCapabilities()
     }
 
     // MARK: The destination
@@ -163,5 +163,5 @@ extension Job {
     mutating func learn(provider: ProviderID) { self.provider = provider }
     mutating func recordSourceFailure() { greylisting?.failedToConnect() }
     mutating func recordEvidence() { hasEvidence = true }
-    mutating func leaveWindow() -> DestinationKey? { countedBy.take() }
+    mutating func leaveWindow() -> DestinationKey? { backedOffDestination.take() }
 }

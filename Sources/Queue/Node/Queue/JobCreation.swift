@@ -58,7 +58,7 @@ extension Waits {
         return JobGrouping(
             route: router.route(of: recipient, key, queue, rules, now),
             provider: router.providers.provider(of: address.domainKey),
-            counted: releasedBy ?? (destinations.isEmpty ? nil : destinations.limited(address)),
+            counted: releasedBy ?? (destinations.isEmpty ? nil : destinations.backedOffDestination(address)),
             isInternationalized: address.isInternationalized,
             needsSMTPUTF8: address.withASCIIDomain.isInternationalized, greylisting: recipient.greylisting,
             failed: queue[key].wasResent && recipient.redirect.isEmpty
@@ -75,7 +75,8 @@ extension Waits {
             message: key, recipients: recipients, route: grouping.route, generation: review.generation,
             provider: grouping.provider, tried: grouping.failed, isRetry: isRetry,
             begun: begun, queued: now.instant, fairKey: queue[key].fairKey(to: destination),
-            priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0, countedBy: grouping.counted,
+            priority: router.priority(route: grouping.route) ?? queue[key].priority ?? 0,
+            backedOffDestination: grouping.counted,
             greylisting: grouping.greylisting)
         if let counted = grouping.counted, !isCounted { destinations.began(counted) }
         return queue.add(job)
@@ -83,7 +84,7 @@ extension Waits {
 
     /// Removes a job and frees its place in its destination's window. Every job must end here.
     mutating func removeJob(_ key: JobKey, _ queue: inout MessageQueue, _ now: Now) {
-        guard let job = queue.remove(job: key), let destination = job.countedBy else { return }
+        guard let job = queue.remove(job: key), let destination = job.backedOffDestination else { return }
         destinations.ended(destination, hadEvidence: job.hasEvidence, at: now.instant)
     }
 

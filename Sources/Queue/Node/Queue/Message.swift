@@ -33,7 +33,7 @@ struct Message: ~Copyable, Sendable {
     var awaited: Router.Mask = 0
     /// The upstreams on the routes of the message's stalled recipients.
     var stalledBy: Router.Mask = 0
-    private var exception: Exception?
+    private var rareState: RareState?
     var recipients: Recipients
     var isCommitted = false
     var isUncertain = false
@@ -59,7 +59,7 @@ struct Message: ~Copyable, Sendable {
     /// The submission that still waits for its 250.
     var ticket: Ticket?
     private var traits: Traits = []
-    /// Kept apart from `options`, so that a campaign with a priority needs no `Exception` per message.
+    /// Kept apart from `options`, so that a campaign with a priority needs no `RareState` per message.
     let priority: Int8?
     /// See `AcceptRecord.repeatedContent`.
     let repeatedContent: UInt32
@@ -99,11 +99,11 @@ struct Message: ~Copyable, Sendable {
         isUncertain = accept.isUncertain
         unfinished = Int32(clamping: accept.recipients.count)
         if runs.count > 1 || accept.concerns != nil || !options.isEmpty {
-            exception = Exception()
-            exception?.laterRuns = Array(runs.dropFirst())
-            exception?.concerns = accept.concerns
-            exception?.options = options
-            exception?.start = options.release(accepted: accept.time)
+            rareState = RareState()
+            rareState?.laterRuns = Array(runs.dropFirst())
+            rareState?.concerns = accept.concerns
+            rareState?.options = options
+            rareState?.start = options.release(accepted: accept.time)
         }
         if !accept.headerFields.isEmpty {
             if let frame { acceptDistance = Int32(exactly: Int64(bitPattern: frame &- firstRun.offset)) ?? 0 }
@@ -113,21 +113,21 @@ struct Message: ~Copyable, Sendable {
                 StoredField.batch.values(in: accept.headerFields)
                 + labels.compactMap { $0.removing(prefix: "batch_id=") }
             if !batches.isEmpty {
-                if exception == nil { exception = Exception() }
-                exception?.batches = batches
+                if rareState == nil { rareState = RareState() }
+                rareState?.batches = batches
             }
             if StoredField.silent.occurs(in: accept.headerFields) {
                 traits.insert(.silent)
                 hasWarned = true
             }
             if case let categories = accept.categories, !categories.isEmpty {
-                ensureException().categories = categories
+                ensureRareState().categories = categories
             }
         }
         if isScheduled { scheduleStart(now) }
         if !accept.headerFields.isEmpty, let list = StoredField.list.values(in: accept.headerFields).first {
-            if exception == nil { exception = Exception() }
-            exception?.list = list
+            if rareState == nil { rareState = RareState() }
+            rareState?.list = list
         }
     }
 
@@ -149,10 +149,10 @@ struct Message: ~Copyable, Sendable {
     /// A position in the journal that orders messages as their accept frames are ordered.
     var offset: UInt64 { firstRun.offset }
 
-    var list: String? { exception?.list }
-    var categories: MailCategories { exception?.categories ?? MailCategories() }
+    var list: String? { rareState?.list }
+    var categories: MailCategories { rareState?.categories ?? MailCategories() }
 
-    func isInBatch(_ id: String) -> Bool { exception?.batches.contains(id) == true }
+    func isInBatch(_ id: String) -> Bool { rareState?.batches.contains(id) == true }
 
     /// Makes the waiting recipients due at the send time. A wrong clock cannot extend the wait beyond what the sender
     /// asked for.
@@ -176,10 +176,10 @@ struct Message: ~Copyable, Sendable {
     }
 
     /// The content's byte ranges in the journal, added header fields first.
-    var runs: [ContentPiece] { exception.map { [firstRun] + $0.laterRuns } ?? [firstRun] }
+    var runs: [ContentPiece] { rareState.map { [firstRun] + $0.laterRuns } ?? [firstRun] }
 
     /// The content's length in bytes, in wire form.
-    var contentCount: UInt64 { (exception?.laterRuns ?? []).reduce(UInt64(firstRun.count)) { $0 + UInt64($1.count) } }
+    var contentCount: UInt64 { (rareState?.laterRuns ?? []).reduce(UInt64(firstRun.count)) { $0 + UInt64($1.count) } }
 
     /// The authenticated user's name; empty if there is none.
     var userName: String { hasUser ? origin : "" }
@@ -236,7 +236,7 @@ struct Message: ~Copyable, Sendable {
         let wasHeld = recipients[recipient].state == .held
         recipients[recipient].state = .waiting(until: now.instant)
         recipients[recipient].released = time
-        exception?.removals[recipient] = nil
+        rareState?.removals[recipient] = nil
         guard isScheduled else { return }
         if wasHeld {
             recipients[recipient].state = .waiting(until: startInstant(now))
@@ -261,7 +261,7 @@ struct Message: ~Copyable, Sendable {
     /// - Parameter fits: Whether an entry still exists and belongs to the domain's destination.
     func parkedEntry(at domain: UInt64, where fits: (ParkedKey) -> Bool) -> ParkedKey? {
         guard recipients.count <= Message.mostSearchedRecipients else {
-            return exception?.parkedEntries[domain].flatMap { fits($0) ? $0 : nil }
+            return rareState?.parkedEntries[domain].flatMap { fits($0) ? $0 : nil }
         }
         for index in recipients.indices {
             if case .parked(let entry) = recipients.state(index), fits(entry) { return entry }
@@ -271,7 +271,7 @@ struct Message: ~Copyable, Sendable {
 
     mutating func park(_ recipient: Int, at domain: UInt64, under entry: ParkedKey) {
         recipients[recipient].state = .parked(entry)
-        if recipients.count > Message.mostSearchedRecipients { ensureException().parkedEntries[domain] = entry }
+        if recipients.count > Message.mostSearchedRecipients { ensureRareState().parkedEntries[domain] = entry }
     }
 
     /// When the next recipient is due or a cancelled one is removed, whichever comes first.
@@ -293,7 +293,7 @@ struct Message: ~Copyable, Sendable {
 extension Message {
     /// Rarely needed state, allocated on demand. Its message is its only owner, and is never copied.
     // Sendable: it is reachable only through its message.
-    private final class Exception: @unchecked Sendable {
+    private final class RareState: @unchecked Sendable {
         var laterRuns: [ContentPiece] = []
         var concerns: MessageID?
         var options = EnvelopeOptions()
@@ -312,17 +312,17 @@ extension Message {
         var isMarked = false
     }
 
-    private mutating func ensureException() -> Exception {
-        let known = exception ?? Exception()
-        exception = known
+    private mutating func ensureRareState() -> RareState {
+        let known = rareState ?? RareState()
+        rareState = known
         return known
     }
 
     /// For a bounce or warning, the id of the original message.
-    var concerns: MessageID? { exception?.concerns }
+    var concerns: MessageID? { rareState?.concerns }
 
     /// The envelope options that the client requested, except for `priority`.
-    var options: EnvelopeOptions { exception?.options ?? EnvelopeOptions() }
+    var options: EnvelopeOptions { rareState?.options ?? EnvelopeOptions() }
 
     var envelopeOptions: EnvelopeOptions {
         var all = options
@@ -333,45 +333,45 @@ extension Message {
     /// The earliest time of delivery: acceptance, or the send time that the sender chose (RFC 4865). The lifetime
     /// starts here.
     var start: WallTime {
-        get { exception?.start ?? accepted }
-        set { ensureException().start = newValue }
+        get { rareState?.start ?? accepted }
+        set { ensureRareState().start = newValue }
     }
 
     /// A command that waits for the message's running transactions to end.
     var pendingCommand: PendingCommand? {
-        get { exception?.pendingCommand }
-        set { if newValue != nil || exception != nil { ensureException().pendingCommand = newValue } }
+        get { rareState?.pendingCommand }
+        set { if newValue != nil || rareState != nil { ensureRareState().pendingCommand = newValue } }
     }
 
     /// The number of delivered recipients that are kept (`KeptMail`).
     var keptCount: Int32 {
-        get { exception?.keptCount ?? 0 }
-        set { ensureException().keptCount = newValue }
+        get { rareState?.keptCount ?? 0 }
+        set { ensureRareState().keptCount = newValue }
     }
 
     /// Whether the message is finished, and remains in the index only for its kept recipients.
     var isOnlyKept: Bool {
-        get { exception?.isOnlyKept ?? false }
-        set { ensureException().isOnlyKept = newValue }
+        get { rareState?.isOnlyKept ?? false }
+        set { ensureRareState().isOnlyKept = newValue }
     }
 
     var wasResent: Bool {
-        get { exception?.wasResent ?? false }
-        set { ensureException().wasResent = newValue }
+        get { rareState?.wasResent ?? false }
+        set { ensureRareState().wasResent = newValue }
     }
 
     /// Whether operators see it as uncertain. `isUncertain` covers only this message's own attempts.
-    var isPossibleDuplicate: Bool { isUncertain || exception?.isMarked == true }
+    var isPossibleDuplicate: Bool { isUncertain || rareState?.isMarked == true }
 
-    mutating func markAsPossibleDuplicate() { ensureException().isMarked = true }
+    mutating func markAsPossibleDuplicate() { ensureRareState().isMarked = true }
 
-    var hasRemovals: Bool { exception?.removals.isEmpty == false }
+    var hasRemovals: Bool { rareState?.removals.isEmpty == false }
 
     /// Non-nil for a recipient that was cancelled with a grace period, also after that period has ended.
-    func removal(of recipient: Int) -> Removal? { exception?.removals[recipient] }
+    func removal(of recipient: Int) -> Removal? { rareState?.removals[recipient] }
 
     /// The cancelled recipients that can still be restored.
-    var restorable: [Int] { (exception?.removals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished } }
+    var restorable: [Int] { (rareState?.removals.keys.sorted() ?? []).filter { !recipients.state($0).isFinished } }
 
     /// Every unfinished recipient is cancelled.
     var isCancelled: Bool { hasRemovals && restorable.count == Int(unfinished) }
@@ -380,15 +380,15 @@ extension Message {
     mutating func hold(_ recipient: Int, removingAt time: Now?) {
         if let time {
             let removal = Removal(at: time.instant, time: time.wall, wasHeld: recipients.state(recipient) == .held)
-            ensureException().removals[recipient] = removal
+            ensureRareState().removals[recipient] = removal
         } else {
-            exception?.removals[recipient] = nil
+            rareState?.removals[recipient] = nil
         }
         recipients[recipient].state = .held
     }
 
     mutating func postponeRemoval(of recipient: Int, until due: Instant) {
-        ensureException().removals[recipient]?.at = due
+        ensureRareState().removals[recipient]?.at = due
     }
 }
 

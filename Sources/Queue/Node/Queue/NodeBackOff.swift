@@ -16,7 +16,7 @@ extension Node {
         var turns = Node.parkedPerTurn
         while let probe = waits.destinations.failedProbes.first, turns > 0 {
             turns -= 1
-            if !giveUpOldest(probe, budget: &turns) { waits.destinations.removeFirstFailedProbe() }
+            if !expireOrWarnOldest(probe, budget: &turns) { waits.destinations.removeFirstFailedProbe() }
         }
         while turns > 0, let parked = waits.destinations.release(at: now.instant) {
             let key = parked.message
@@ -42,7 +42,7 @@ extension Node {
 
     /// Counts a failed probe as a try of the parked messages: expires the oldest one if its lifetime has ended, or sends its delay
     /// warning if one is due. Returns false if no message needs either.
-    private mutating func giveUpOldest(_ probe: FailedProbe, budget: inout Int) -> Bool {
+    private mutating func expireOrWarnOldest(_ probe: FailedProbe, budget: inout Int) -> Bool {
         for waiting in Destinations.Waiting.allCases {
             guard let entry = waits.destinations.oldest(waiting, of: probe.destination) else { continue }
             let key = waits.destinations.parked[entry].message
@@ -51,7 +51,7 @@ extension Node {
                 waits.unpark(key, in: &queue, now)
                 return true
             }
-            if probe.isOfUpstream, router.hasUsableUpstream(key, entry, queue) { continue }
+            if probe.isCausedByUpstream, router.hasUsableUpstream(key, entry, queue) { continue }
             let isOver = waits.lifetimes.isOver(
                 queue[key], route: router.lifetimeOfRoute(key, entry, queue), begun: probe.begun, clock, now)
             guard isOver || waits.lifetimes.isWarningDue(queue[key], clock, now) else { continue }

@@ -24,7 +24,7 @@ extension Node {
         }
         // Only the journal's active owner can write the command's frame.
         guard state == .serving, cluster.isActive(queue[key].journal),
-            queue[key].pendingCommand == nil, !outbound.isSettlingLate(key)
+            queue[key].pendingCommand == nil, !outbound.isSettlingWithoutJob(key)
         else {
             turn.emit(.commandAnswer(ticket, .tryAgain))
             return
@@ -51,7 +51,7 @@ extension Node {
         case .hold, .cancel, .bounce, .redirect:
             queue[key].begin(pending)
             outbound.stopJobs(of: key, &queue, &router, &waits, &turn)
-            if queue[key].jobs == 0 { carryOutPending(key) }
+            if queue[key].jobs == 0 { applyPendingCommand(key) }
         }
     }
 
@@ -95,7 +95,7 @@ extension Node {
     }
 
     /// Applies the pending command to its remaining targets, once all transactions have ended.
-    mutating func carryOutPending(_ key: MessageKey) {
+    mutating func applyPendingCommand(_ key: MessageKey) {
         guard queue.contains(key), let pending = queue[key].pendingCommand else { return }
         let command = pending.command
         let pendingAnswer = PendingAnswer(ticket: pending.ticket, answer: pending.wasUnanswered ? .unanswered : .done)

@@ -96,7 +96,7 @@ extension Node {
     mutating func place(_ key: JobKey) {
         let mark = Activity.begin("delivery", of: queue[queue.jobs[key].message].id)
         defer { mark.end() }
-        if !waits.destinations.isEmpty, waits.parkLimited(of: key, &queue, router, &egress, now) { return }
+        if !waits.destinations.isEmpty, waits.parkBackedOffRecipients(of: key, &queue, router, &egress, now) { return }
         if router.monitor.direct != 0 {
             if let lane = queue.jobs[key].direct?.detour?.lane, router.monitor.health[lane].isUsable {
                 return continueDetour(of: key, lane)
@@ -133,7 +133,7 @@ extension Node {
         }
         // The first host could carry the message, so the next one's lack must not bounce it.
         outbound.lanes[lane].count(1, of: queue.jobs[key].provider)
-        queue.jobs[key].forgetLacks()
+        queue.jobs[key].forgetMissingCapabilities()
         divert(key, lane, during: nil)
     }
 
@@ -150,7 +150,7 @@ extension Node {
             queue.jobs[key].allowDowngrade()
             place(key)
         case .exhausted where isUntried && job.lacking != 0:
-            refuseForLack(key)
+            bounceForMissingCapability(key)
         case .exhausted where job.tried == 0:
             // No configured upstream can take the job, but the configuration may change before the message expires.
             let reply = Reply(451, 4, 4, 4, "No upstream on its route can accept this message")

@@ -15,7 +15,7 @@ extension Waits {
         for position in due {
             let address = queue[key].recipients[position].address
             // Park only mail of senders that this domain has deferred, because the cause may be specific to a sender.
-            guard let destination = destinations.limited(address),
+            guard let destination = destinations.backedOffDestination(address),
                 router.monitor.refusedSenders.contains(sender, at: .domain(address.destinationKey), now.instant),
                 !isNew(position, of: key, queue, router, now)
                     || !destinations.admitNew(to: destination, at: now.instant)
@@ -36,10 +36,10 @@ extension Waits {
     }
 
     /// Parks the recipients of an unstarted job whose destinations are backed off. Returns true if that ended the job.
-    mutating func parkLimited(
+    mutating func parkBackedOffRecipients(
         of key: JobKey, _ queue: inout MessageQueue, _ router: Router, _ egress: inout Egress, _ now: Now
     ) -> Bool {
-        guard queue.jobs[key].countedBy == nil, !queue.jobs[key].hasBegun else { return false }
+        guard queue.jobs[key].backedOffDestination == nil, !queue.jobs[key].hasBegun else { return false }
         let message = queue.jobs[key].message
         var due = queue.jobs[key].recipients.map { Int($0) }
         let before = due.count
@@ -93,7 +93,9 @@ extension Waits {
         _ address: Address, deferral: Reply?, isRelayed: Bool = false, _ job: JobKey, _ queue: inout MessageQueue,
         _ router: inout Router, _ configuration: NodeConfiguration, _ random: inout SeededRandom, _ now: Now
     ) {
-        let isProbe = queue.jobs[job].countedBy != nil && destinations.known(address) == queue.jobs[job].countedBy
+        let isProbe =
+            queue.jobs[job].backedOffDestination != nil
+            && destinations.known(address) == queue.jobs[job].backedOffDestination
         if isProbe { queue.jobs[job].recordEvidence() }
         guard let deferral else { return destinations.succeeded(address, at: now.instant) }
         router.monitor.recordRefusal(
@@ -102,7 +104,7 @@ extension Waits {
             address, deferral, isRelayed: isRelayed, isProbe: isProbe,
             longest: configuration.retry.max() ?? .minutes(5),
             spread: random.fraction(), at: now.instant)
-        if isProbe, let destination = queue.jobs[job].countedBy {
+        if isProbe, let destination = queue.jobs[job].backedOffDestination {
             destinations.add(FailedProbe(destination: destination, reply: deferral, begun: queue.jobs[job].begun))
         }
     }

@@ -81,7 +81,7 @@ extension Node {
         let places = waits.review.takeJobSlots()
         var outdated: [(id: MessageID, job: JobKey)] = []
         queue.jobs.forEach(in: places) { key, job in
-            if job.generation < waits.review.routesChanged || waits.hasOtherRule(key, queue, rules) {
+            if job.generation < waits.review.routesChanged || waits.isAffectedByNewRule(key, queue, rules) {
                 outdated.append((queue[job.message].id, key))
             }
         }
@@ -98,10 +98,10 @@ extension Node {
 
     /// Ends a job that was just taken from its lane, if a new rule or an unsubscription may apply to it, or its journal is
     /// paused. False if the job may proceed.
-    mutating func takeBackForRule(_ key: JobKey, _ lane: Int) -> Bool {
+    mutating func withdrawIfRuleApplies(_ key: JobKey, _ lane: Int) -> Bool {
         let message = queue.jobs[key].message
         guard
-            waits.hasOtherRule(key, queue, rules) || transfers.waitsForJournal(key, at: lane, queue, journals)
+            waits.isAffectedByNewRule(key, queue, rules) || transfers.waitsForJournal(key, at: lane, queue, journals)
                 || suppressions.mayHaveUnsubscribed(key, queue),
             queue[message].pendingCommand == nil
         else { return false }

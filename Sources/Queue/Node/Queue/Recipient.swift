@@ -35,7 +35,7 @@ struct Recipient: Sendable {
     /// The attempt that is in flight or never got an outcome; 0 for none.
     var openAttempt: UInt32 = 0
     var upstream = ""
-    @Rare private var exception: Exception? = nil
+    @Rare private var rareState: RareState? = nil
 
     init(_ address: Address, until due: Instant) {
         self.address = address
@@ -47,7 +47,7 @@ struct Recipient: Sendable {
 
 extension Recipient {
     /// State that only deferred, redirected or kept recipients need.
-    private struct Exception: Sendable {
+    private struct RareState: Sendable {
         var lastReply = ""
         var accessRefused: Instant?
         var greylisting: Greylisting?
@@ -62,13 +62,13 @@ extension Recipient {
 
     /// For a delivered recipient that is kept, when its upstream accepted it.
     var keptSince: WallTime? {
-        get { exception?.keptSince }
+        get { rareState?.keptSince }
         set { if newValue != keptSince { change { $0.keptSince = newValue } } }
     }
 
     /// For a kept recipient, the latest deferral that its upstream has reported.
     var lastDeferral: KeptMail.Deferral? {
-        get { exception?.lastDeferral }
+        get { rareState?.lastDeferral }
         set { if newValue != lastDeferral { change { $0.lastDeferral = newValue } } }
     }
 
@@ -77,55 +77,55 @@ extension Recipient {
 
     /// The upstreams that accepted the recipient and did not deliver it. They do not get it again.
     var failedUpstreams: [String] {
-        get { exception?.failedUpstreams ?? [] }
+        get { rareState?.failedUpstreams ?? [] }
         set { change { $0.failedUpstreams = newValue } }
     }
 
     /// The last rejection, or the reason why the recipient was postponed.
     var lastReply: String {
-        get { exception?.lastReply ?? "" }
+        get { rareState?.lastReply ?? "" }
         set { if newValue != lastReply { change { ($0.lastReply, $0.delay) = (newValue, .unexpected) } } }
     }
 
     /// What `lastReply` says about Baton's health.
     var delay: Delay {
-        get { exception?.delay ?? .unexpected }
+        get { rareState?.delay ?? .unexpected }
         set { if newValue != delay { change { $0.delay = newValue } } }
     }
 
     /// When the wait to leave began, for a message with this start.
-    func dueSince(start: WallTime) -> WallTime { exception.map { max(start, $0.released, $0.dueAgain) } ?? start }
+    func dueSince(start: WallTime) -> WallTime { rareState.map { max(start, $0.released, $0.dueAgain) } ?? start }
 
     /// Begins the wait to leave anew, at the opening of a delivery window or at a resend.
     mutating func becomeDue(at time: WallTime) { change { $0.dueAgain = time } }
 
     /// When an upstream first denied relaying to this recipient, or blocked it.
     var accessRefused: Instant? {
-        get { exception?.accessRefused }
+        get { rareState?.accessRefused }
         set { if newValue != accessRefused { change { $0.accessRefused = newValue } } }
     }
 
     /// Set if the last rejection was greylisting.
     var greylisting: Greylisting? {
-        get { exception?.greylisting }
+        get { rareState?.greylisting }
         set { if newValue != greylisting { change { $0.greylisting = newValue } } }
     }
 
     /// The upstream that an operator chose instead of the route, until the next outcome; empty if there is none.
     var redirect: String {
-        get { exception?.redirect ?? "" }
+        get { rareState?.redirect ?? "" }
         set { if newValue != redirect { change { $0.redirect = newValue } } }
     }
 
     /// When an operator last released the recipient. Rules created before that time no longer hold the recipient.
     var released: WallTime {
-        get { exception?.released ?? WallTime(milliseconds: 0) }
+        get { rareState?.released ?? WallTime(milliseconds: 0) }
         set { if newValue != released { change { $0.released = newValue } } }
     }
 
-    private mutating func change(_ body: (inout Exception) -> Void) {
-        var changed = exception ?? Exception()
+    private mutating func change(_ body: (inout RareState) -> Void) {
+        var changed = rareState ?? RareState()
         body(&changed)
-        exception = changed
+        rareState = changed
     }
 }

@@ -105,14 +105,14 @@ extension Node {
                 waits.stalled.endStall(of: key, in: &queue, now)
                 beginTry(key)
             } else if upstreams & waits.stalled.failed != 0, waits.lifetimes.mayBeOver(queue[key], now) {
-                giveUpStalled(key, after: upstreams & waits.stalled.failed)
+                expireOrWarnStalled(key, after: upstreams & waits.stalled.failed)
             } else if upstreams != 0 {
                 waits.stalled.append(key, of: &queue)
             }
         }
     }
 
-    private mutating func giveUpStalled(_ key: MessageKey, after failed: Router.Mask) {
+    private mutating func expireOrWarnStalled(_ key: MessageKey, after failed: Router.Mask) {
         let reply = outbound.unreachableReply(failed.trailingZeroBitCount, router)
         let waiting = queue[key].recipients.indices.filter { queue[key].recipients[$0].state == .stalled }
         waits.stalled.endStall(of: key, in: &queue, now)

@@ -90,7 +90,7 @@ struct Waits: Sendable {
         }
     }
 
-    func expireLate(
+    func expireIfPastLifetime(
         _ settlement: inout Settlement, _ queue: inout MessageQueue, _ router: Router, _ clock: ClockState,
         _ configuration: NodeConfiguration, _ now: Now
     ) {
@@ -110,7 +110,7 @@ struct Waits: Sendable {
         }
     }
 
-    func hasOtherRule(_ key: JobKey, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
+    func isAffectedByNewRule(_ key: JobKey, _ queue: borrowing MessageQueue, _ rules: MailRules) -> Bool {
         let (generation, message) = (queue.jobs[key].generation, queue.jobs[key].message)
         return generation != review.generation
             && queue.jobs[key].recipients.contains {

@@ -88,7 +88,7 @@ extension Node {
 
     /// Writes records for which nobody waits. Returns false if there is no room; status then reports `records-full`.
     @discardableResult
-    mutating func writeOwn(_ writes: [RecordWrite], logging event: LogEvent? = nil) -> Bool {
+    mutating func writeInternalRecords(_ writes: [RecordWrite], logging event: LogEvent? = nil) -> Bool {
         guard !writes.isEmpty, (try? records.set(writes, at: now.wall)) != nil else { return false }
         if let event { turn.log(event) }
         recordsChanged()

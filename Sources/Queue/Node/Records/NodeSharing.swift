@@ -73,7 +73,7 @@ extension Node {
             switch event.change {
             case .blocked(let reply):
                 turn.log(.upstreamBlocked(upstream, provider: provider, reply: reply))
-                moveBlocked(event.upstream, event.provider)
+                rerouteBlockedJobs(event.upstream, event.provider)
             case .returning(let percent):
                 turn.log(.upstreamReturning(upstream, provider: provider, percent: percent))
             case .unblocked: turn.log(.upstreamUnblocked(upstream, provider: provider))
@@ -82,7 +82,7 @@ extension Node {
     }
 
     /// Routes the jobs in an upstream's lane again after their provider has blocked that upstream.
-    private mutating func moveBlocked(_ lane: Int, _ provider: ProviderID) {
+    private mutating func rerouteBlockedJobs(_ lane: Int, _ provider: ProviderID) {
         let blocked = outbound.lanes[lane].remove(of: provider) { [jobs = queue.jobs] in jobs[$0].provider == provider }
         reroute(blocked, from: lane)
     }
@@ -92,7 +92,7 @@ extension Node {
     private mutating func writeRoutingRecords() {
         let wanted = router.limits.recordsToWrite(at: now) + router.cost.recordsToWrite(at: now)
         // If the records are full, counting continues in memory.
-        writeOwn(wanted.map { RecordWrite(key: $0.key, value: $0.value, expiry: $0.expiry) })
+        writeInternalRecords(wanted.map { RecordWrite(key: $0.key, value: $0.value, expiry: $0.expiry) })
     }
 
 }

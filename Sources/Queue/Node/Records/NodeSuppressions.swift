@@ -59,7 +59,7 @@ extension Node {
     private mutating func apply(_ change: SuppressionChange) {
         guard !suppressions.index.isInUse else { return turn.emit(.suppressions(.change(change))) }
         let effect = change.effect { StoredSuppressions().entry(key: $0, orIn: records, at: now) }
-        if let (writes, event) = effect { writeOwn(writes, logging: event) }
+        if let (writes, event) = effect { writeInternalRecords(writes, logging: event) }
     }
 
     /// The records in force whose keys have this prefix. They are unsorted, so that a long list can be sorted off the

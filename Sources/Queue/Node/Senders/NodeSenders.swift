@@ -59,7 +59,7 @@ extension Node {
             cluster.describe(SenderGossip.record, value)
         }
         holdSenders()
-        writeOwn(senders.reviewVolumes(records, clock, now))
+        writeInternalRecords(senders.reviewVolumes(records, clock, now))
     }
 
     // MARK: Holds and warnings
@@ -74,7 +74,7 @@ extension Node {
             // A broadcast that has finished has no mail to hold.
             if let id = scope.broadcast.flatMap({ ULID(text: $0) }), journals[JournalID(id)] == nil { continue }
             let rule = MailRule(.sender(scope), .hold, by: Node.ownName, reason: reason, at: now.wall)
-            writeOwn([rule.write])
+            writeInternalRecords([rule.write])
         }
     }
 

@@ -76,7 +76,7 @@ extension SenderWatch {
     /// Looks for unusual volumes, and returns the records of the usual ones to write.
     mutating func reviewVolumes(_ records: ClusterRecords, _ clock: ClockState, _ now: Now) -> [RecordWrite] {
         guard beginReview(at: now.instant) else { return [] }
-        for (sender, count) in volumes where count >= UsualVolume.leastUnusual {
+        for (sender, count) in volumes where count >= UsualVolume.minimumUnusualVolume {
             guard let usual = usualVolume(of: sender, records, now), usual.isExceeded(by: count, at: now.wall) else {
                 continue
             }

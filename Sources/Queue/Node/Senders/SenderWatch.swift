@@ -188,7 +188,7 @@ struct SenderWatch: Sendable {
                 return false
             }
             find(
-                culprit(of: run, by: measure, in: scope), "\(run.count) of \(run.tried) recipients \(words)",
+                responsibleScope(of: run, by: measure, in: scope), "\(run.count) of \(run.tried) recipients \(words)",
                 isSevere: isSevere, at: now)
             return true
         }
@@ -201,7 +201,8 @@ struct SenderWatch: Sendable {
     }
 
     /// The part of the scope's mail that caused most of the run's reports.
-    private func culprit(of run: Cohorts.Run, by measure: (Cohorts.Counts) -> Int, in scope: SenderScope) -> SenderScope
+    private func responsibleScope(of run: Cohorts.Run, by measure: (Cohorts.Counts) -> Int, in scope: SenderScope)
+        -> SenderScope
     {
         guard hasNarrowScopes, scope.broadcast == nil, let majority = cohorts[scope]?.majority(in: run, by: measure)
         else { return scope }

@@ -5,7 +5,7 @@ struct UsualVolume: Equatable {
     static let kind = "volume"
     /// Long enough to remember a monthly newsletter.
     static let memory = Duration.days(40)
-    static let leastUnusual = 1000
+    static let minimumUnusualVolume = 1000
 
     static func key(_ sender: SenderScope) -> String { "\(kind)/\(sender.key)" }
 
@@ -25,7 +25,7 @@ struct UsualVolume: Equatable {
 
     /// Whether an hour's recipient count is unusually high. False on a sender's first day, when it has no history.
     func isExceeded(by recipients: Int, at now: WallTime) -> Bool {
-        now.unixSeconds - since >= 86400 && recipients >= max(UsualVolume.leastUnusual, 5 * peak)
+        now.unixSeconds - since >= 86400 && recipients >= max(UsualVolume.minimumUnusualVolume, 5 * peak)
     }
 
     /// Records an hour's recipient count. A peak that is not exceeded within `memory` is halved.

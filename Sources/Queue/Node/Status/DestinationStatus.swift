@@ -6,7 +6,7 @@ extension Destinations {
     static let problematic = 100
 
     /// The number of domains that are backed off. Most tracked domains are not.
-    var limitedCount: Int {
+    var backedOffCount: Int {
         var count = 0
         all.forEach { _, destination in if destination.phase != .counting { count += 1 } }
         return count
@@ -43,7 +43,7 @@ extension Destinations {
     /// A single problem for all backed-off destinations, which names the worst and counts the others.
     func problem(at now: Now) -> Problem? {
         guard parkedCount >= Destinations.problematic, let worst = worst(1, at: now).first else { return nil }
-        let others = limitedCount - 1
+        let others = backedOffCount - 1
         let duration = (now.wall - worst.since).short
         let automaticAction: String
         switch worst.state {

@@ -181,7 +181,7 @@ extension Node {
             recent: RecentTotals(statistics.recent, at: now.instant),
             acceptedPerSecond: statistics.recent.perSecond(.accepted, at: now.instant),
             sentPerSecond: statistics.recent.perSecond(.sent, at: now.instant),
-            upstreams: outbound.shownLanes(router).map {
+            upstreams: outbound.lanesInStatus(router).map {
                 report(onUpstream: $0, at: now).status(
                     sentByAll: sent, node: replica.node, hostname: configuration.hostname)
             },
@@ -191,7 +191,7 @@ extension Node {
                     trust: $0.trust.trust)
             },
             destinations: waits.destinations.worst(NodeStatus.destinationsShown, at: now),
-            destinationsDeferred: waits.destinations.limitedCount, parked: waits.destinations.parkedCount,
+            destinationsDeferred: waits.destinations.backedOffCount, parked: waits.destinations.parkedCount,
             journals: journals.statuses(at: now, cluster, pastCommits),
             peers: cluster.peerStatuses(at: now, records, peers), takeovers: statistics.takeovers,
             drainedNodes: records.names(prefix: "drain/", at: now),

@@ -86,7 +86,7 @@ struct Metrics {
         addHeader(
             "baton_results_total", "counter", "Delivery results per recipient, by upstream, provider, status and class."
         )
-        let named = Metrics.largest(counts.map { ($0.key.provider, Double($0.value)) })
+        let named = Metrics.largestLabels(counts.map { ($0.key.provider, Double($0.value)) })
         var sums: [NodeCounters.ResultKey: UInt64] = [:]
         for (key, count) in counts {
             var key = key
@@ -109,7 +109,7 @@ struct Metrics {
     /// The most providers that get their own label; the rest count as `other`.
     private static let maximumProviders = 50
 
-    private static func largest(_ parts: [(provider: String, count: Double)]) -> Set<String> {
+    private static func largestLabels(_ parts: [(provider: String, count: Double)]) -> Set<String> {
         var sums: [String: Double] = [:]
         for (provider, count) in parts { sums[provider, default: 0] += count }
         let order = sums.sorted { ($1.value, $0.key) < ($0.value, $1.key) }
@@ -248,7 +248,7 @@ struct Metrics {
     /// Trust scores (0 to 100) of the upstream and provider pairs with bad results. Fully trusted pairs are omitted.
     private mutating func addTrust(_ pairs: [NodeStatus.PairTrust]) {
         addHeader("baton_trust", "gauge", "Trust score of an upstream at a mailbox provider, 0 to 100; omitted at 100.")
-        let named = Metrics.largest(pairs.map { ($0.provider, Double(100 - $0.trust)) })
+        let named = Metrics.largestLabels(pairs.map { ($0.provider, Double(100 - $0.trust)) })
         var lowest: [String: [String: Int]] = [:]
         for pair in pairs {
             let provider = named.contains(pair.provider) ? pair.provider : "other"

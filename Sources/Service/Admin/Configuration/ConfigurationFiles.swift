@@ -117,7 +117,7 @@ package actor ConfigurationFiles {
     private func load() async -> Result<ReloadOutcome, ReloadRefusal> {
         do {
             let snapshot = Self.snapshot(at: path)
-            let outcome = try await activate(try Self.valid(Configuration.load(path: path)), false)
+            let outcome = try await activate(try Self.requireValid(Configuration.load(path: path)), false)
             running = snapshot
             return .success(outcome)
         } catch {
@@ -126,7 +126,7 @@ package actor ConfigurationFiles {
         }
     }
 
-    private static func valid(_ reading: Configuration.Reading) throws -> Configuration {
+    private static func requireValid(_ reading: Configuration.Reading) throws -> Configuration {
         if let configuration = reading.configuration { return configuration }
         throw ReloadRefusal(text: reading.errors.map(\.description).joined(separator: "; "))
     }
@@ -139,7 +139,7 @@ package actor ConfigurationFiles {
             let drafts = Dictionary(staged.files.map { ($0.path, $0.draft) }) { $1 }
             let reading = Configuration.$drafts.withValue(drafts) { Configuration.load(path: path) }
             answer.warnings += reading.warnings.map(\.description)
-            let configuration = try Self.valid(reading)
+            let configuration = try Self.requireValid(reading)
             guard new == nil || configuration.cluster.name == handle.configuration.cluster.name else {
                 throw ServiceError(
                     "cluster.name: the node's data belongs to \(handle.configuration.cluster.name); keep that name")

@@ -20,7 +20,7 @@ extension NodeServices {
         .Position]
     {
         let day = try query.day
-        return try await export { files throws(DatabaseError) in try files.segments(of: day) }
+        return try await export { files throws(DatabaseError) in try files.segmentPositions(of: day) }
     }
 
     package func exportTotals(_ query: Query<HistoryPageParameter>) async throws(ServiceError) -> [SegmentTotals] {

@@ -147,7 +147,8 @@ package final class HistoryReplicator: Sendable {
     ) async throws(ServiceError) -> HistoryCopying.Outcome {
         switch step {
         case .exchangeErasures: try await erasures.run(services, with: members)
-        case .listSegments(let day, let nodes): return .segments(try await round.segments(of: day, on: nodes))
+        case .listSegments(let day, let nodes):
+            return .segments(try await round.segmentPositions(of: day, on: nodes))
         case .fetchTotals(let transfer):
             state.withLock { state in
                 state.progress.state = .copying

@@ -46,9 +46,9 @@ struct HistoryRound: Sendable {
 
     typealias Segments = [String: MailHistory.Position]
 
-    func segments(of day: Int, on nodes: [String]) async throws(ServiceError) -> [String: Segments] {
+    func segmentPositions(of day: Int, on nodes: [String]) async throws(ServiceError) -> [String: Segments] {
         let results = await withTaskGroup(of: (String, Result<Segments, ServiceError>).self) { group in
-            for node in nodes { group.addTask { (node, await segments(of: day, on: node)) } }
+            for node in nodes { group.addTask { (node, await segmentPositions(of: day, on: node)) } }
             return await group.reduce(into: []) { $0.append($1) }
         }
         var byNode: [String: Segments] = [:]
@@ -56,12 +56,12 @@ struct HistoryRound: Sendable {
         return byNode
     }
 
-    private func segments(of day: Int, on node: String) async -> Result<Segments, ServiceError> {
+    private func segmentPositions(of day: Int, on node: String) async -> Result<Segments, ServiceError> {
         do throws(ServiceError) {
             guard node == localNode else {
                 return .success(try await ask(node, Endpoints.historySegments.query(.day, "\(day)")))
             }
-            let own = await history.export { files throws(DatabaseError) in try files.segments(of: day) }
+            let own = await history.export { files throws(DatabaseError) in try files.segmentPositions(of: day) }
             return .success(try own.fromHistory())
         } catch {
             return .failure(error)

@@ -148,7 +148,7 @@ package final class MailHistory: Sendable {
     package func positions(since: WallTime, until: WallTime) throws(DatabaseError) -> [String: Position] {
         var positions: [String: Position] = [:]
         for day in try days(from: since, to: until) {
-            for (journal, position) in try segments(of: day) { positions["\(day).\(journal)"] = position }
+            for (journal, position) in try segmentPositions(of: day) { positions["\(day).\(journal)"] = position }
         }
         return positions
     }

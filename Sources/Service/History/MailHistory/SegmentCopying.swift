@@ -58,7 +58,7 @@ extension MailHistory {
         try read(day) { file, database throws(DatabaseError) -> [SegmentTotals] in
             // Read positions and totals from one snapshot. Closing the connection ends the transaction.
             try database.run("BEGIN")
-            let positions = try database.segments(of: file)
+            let positions = try database.segmentPositions(of: file)
             var (all, lines) = ([SegmentTotals](), 0)
             for journal in journals where lines < MailHistory.linesPerResponse {
                 guard let position = positions[journal.description], let key = try database.key(ofSegment: journal)
@@ -131,13 +131,13 @@ extension MailHistory {
         try database.execute("PRAGMA synchronous = FULL;")
         try database.transaction { () throws(DatabaseError) in
             try DayFile.createTables(in: database, withMessages: file.hasMessages)
-            let existing = try database.segments(of: file)
+            let existing = try database.segmentPositions(of: file)
             for segment in segments where existing[segment.journal]?.isBehind(segment.position) ?? true {
                 try segment.write(to: database, erasures)
                 if !hasRows || !segment.position.hasRows { try database.add(flags: .trimmed) }
             }
             // Notes were copied with the rows, but their totals still differ if either node has dropped rows.
-            let stored = try database.segments(of: file)
+            let stored = try database.segmentPositions(of: file)
             for segment in segments where stored[segment.journal]?.lacksNotes(of: segment.position) == true {
                 try segment.writeNotes(to: database, erasures)
             }

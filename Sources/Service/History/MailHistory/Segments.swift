@@ -41,8 +41,8 @@ extension MailHistory {
     }
 
     /// The positions of a day's segments, keyed by journal id.
-    package func segments(of day: Int) throws(DatabaseError) -> [String: Position] {
-        try read(day) { file, database throws(DatabaseError) in try database.segments(of: file) } ?? [:]
+    package func segmentPositions(of day: Int) throws(DatabaseError) -> [String: Position] {
+        try read(day) { file, database throws(DatabaseError) in try database.segmentPositions(of: file) } ?? [:]
     }
 
     /// The number of the last frame read from each of these journals. Journals that were read to their end are omitted.
@@ -67,7 +67,7 @@ extension MailHistory {
 }
 
 extension Database {
-    func segments(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.Position] {
+    func segmentPositions(of file: HistoryFile) throws(DatabaseError) -> [String: MailHistory.Position] {
         let hasRows = try !flags().contains(.trimmed) && file.hasMessages
         var segments: [String: MailHistory.Position] = [:]
         // A complaints segment reports no notes, because its rows' notes are counted in their journals' segments.

@@ -25,7 +25,7 @@ struct LastStart {
         incarnation = UInt64(clamping: lines.first.flatMap { Int64($0) } ?? 0)
         if let flag = lines.dropFirst().first?.removing(prefix: "\(incarnation) ") {
             mayFinalizeItself = flag == "1"
-        } else if Self.modified("node.json", in: directory) == nil {
+        } else if Self.modificationTime("node.json", in: directory) == nil {
             mayFinalizeItself = true
         } else {
             mayFinalizeItself = try Self.wasRelease030(incarnation, in: directory)
@@ -35,13 +35,15 @@ struct LastStart {
     /// Releases did not record their number. But only 0.3.0 stores its progress in a cluster, and touches `crashes` as it starts.
     private static func wasRelease030(_ incarnation: UInt64, in directory: String) throws(FileError) -> Bool {
         if let run = try DataDirectory.loadProgress(in: directory)?.runs.last { return run.incarnation == incarnation }
-        guard let touched = modified("crashes", in: directory), let started = modified(name, in: directory) else {
+        guard let touched = modificationTime("crashes", in: directory),
+            let started = modificationTime(name, in: directory)
+        else {
             return false
         }
         return touched >= started
     }
 
-    private static func modified(_ name: String, in directory: String) -> Duration? {
+    private static func modificationTime(_ name: String, in directory: String) -> Duration? {
         var status = stat()
         return stat("\(directory)/\(name)", &status) == 0 ? Duration(status.st_mtim) : nil
     }

@@ -97,10 +97,11 @@ private func install(_ draft: SetupDraft, in files: SetupFiles, isJoining: Bool)
     let (path, file, starts) = (files.configurationPath, draft.options.file, draft.options.arguments.has("start"))
     // The options may be about to repair an invalid file.
     let before = draft.former == nil ? nil : try? Deployment(path)
+    let changes = try draft.former?.changes(to: file) ?? []
     Output.write(draft.report)
     let isChanged = try files.install(file.bytes, files: draft.options.files)
     Output.line(isChanged ? "wrote \(path)" : "\(path) is unchanged")
-    for change in draft.former?.text.difference(to: file.text) ?? [] { Output.line("    " + printable(change)) }
+    for change in changes { Output.line("    " + printable(change)) }
     printNotes(of: draft)
     warnOfCertificateNames(file, in: files.directory)
     let after = try Deployment(path)
@@ -117,6 +118,7 @@ private func install(_ draft: SetupDraft, in files: SetupFiles, isJoining: Bool)
 }
 
 private func printNotes(of draft: SetupDraft) {
+    for warning in draft.options.warnings { Output.error("warning: " + printable(warning)) }
     for note in draft.options.notes { Output.error("note: " + printable(note)) }
 }
 

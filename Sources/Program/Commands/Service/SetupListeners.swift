@@ -100,8 +100,11 @@ extension SetupOptions {
     }
 
     mutating func applyPorts() throws {
-        for port in try ports("port") where listeners(on: port).isEmpty {
-            try file.insert(copy(of: relayListeners.first, port: port), into: "smtp.listeners")
+        for port in try ports("port") {
+            if listeners(on: port).isEmpty { try addListener(on: port) }
+            if servesOtherHosts, listeners(on: port).allSatisfy({ address(ofListener: $0)?.isLoopback == true }) {
+                notes.append("port \(port) stays on loopback; for other hosts, change its address in smtp.listeners")
+            }
         }
         for port in try ports("remove-port") {
             let found = listeners(on: port)
@@ -112,6 +115,15 @@ extension SetupOptions {
                 notes.append("baton sendmail uses port 2525, unless /etc/baton-sendmail.conf names another server")
             }
         }
+    }
+
+    private mutating func addListener(on port: UInt16) throws {
+        try file.insert(copy(of: relayListeners.first, port: port), into: "smtp.listeners")
+        guard port == 465 || port == 587 else { return }
+        let expected = port == 465 ? "implicit TLS" : "a required login"
+        notes.append(
+            "port \(port) is an ordinary relay port, without \(expected); for TLS and logins on port 587, "
+                + "use --remove-port \(port) --services submission")
     }
 
     func listeners(on port: UInt16) -> [String] { listeners.filter { address(ofListener: $0)?.port == port } }

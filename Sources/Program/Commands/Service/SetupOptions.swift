@@ -15,6 +15,7 @@ struct SetupOptions {
     var files: [String: [UInt8]] = [:]
     /// What to tell the operator if the change succeeds.
     var notes: [String] = []
+    var warnings: [String] = []
 
     mutating func apply() throws {
         try applyUpstream()

@@ -20,6 +20,8 @@ extension SetupOptions {
         return file.items("routes").first { !file.keys($0).contains(where: conditions.contains) }
     }
 
+    var mainUpstreams: [String] { catchAllRoute.map { file.strings("\($0).upstreams") } ?? upstreamNames }
+
     mutating func route(_ name: String, as role: Role) throws {
         // Without a catch-all route, every upstream is a main one.
         if catchAllRoute == nil, role == .fallback {

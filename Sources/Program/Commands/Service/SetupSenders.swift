@@ -12,7 +12,17 @@ extension SetupOptions {
         if arguments.has("client"), clients.isEmpty || !arguments.has("force-sender") {
             throw UsageError("--client needs an address or network, and --force-sender")
         }
-        if let sender = arguments.text("force-sender") { try force(sender, on: clients) }
+        if let invalid = clients.first(where: { AddressRange($0) == nil }) {
+            throw UsageError("--client: expected an address or a network such as 10.0.0.0/24, got \(invalid)")
+        }
+        if let sender = arguments.text("force-sender") {
+            // Each network gets its own rule, because lists of networks cannot be ordered from wide to narrow.
+            let groups = clients.isEmpty || senderRule(for: clients) != nil ? [clients] : clients.map { [$0] }
+            for group in groups {
+                if sender.isEmpty { try stopForcing(on: group) } else { try force(sender, on: group) }
+            }
+            if !sender.isEmpty { explainEffects(of: sender, on: clients) }
+        }
         try file.update(Self.bounceSender, arguments.text("bounce-from"))
     }
 
@@ -23,26 +33,23 @@ extension SetupOptions {
         }
     }
 
+    private var continuingSenderRules: [String] { senderRules.filter { file.has("\($0).continue", .flag(true)) } }
+
+    private func senderRule(for clients: [String]) -> String? {
+        senderRules.first { Set(file.strings("\($0).client").networks) == Set(clients.networks) }
+    }
+
     private mutating func force(_ sender: String, on clients: [String]) throws {
-        let rule = senderRules.first { Set(file.strings("\($0).client")) == Set(clients) }
-        let former = rule.flatMap { file.string("\($0).envelopeSender") }
-        guard !sender.isEmpty else {
-            guard let rule else { return notes.append("no such sender is forced; see rewrite in the file") }
-            return try file.prune(rule)
-        }
         guard let address = Address(addressOrDomain: sender) else {
             throw UsageError("--force-sender: expected a mail address or @DOMAIN, got \(sender)")
         }
+        let rule = senderRule(for: clients)
+        let former = rule.flatMap { file.string("\($0).envelopeSender") }
         let senders: JSON = ["envelopeSender": sender, "fromAddress": sender]
-        let continuing = senderRules.filter { file.has("\($0).continue", .flag(true)) }
-        let setsSender = file.items("rewrite").filter { $0 != rule && !continuing.contains($0) }.flatMap(file.keys)
-            .contains(where: ["envelopeSender", "fromAddress", "from"].contains)
-        if setsSender { notes.append("your own rules in rewrite still set the sender of the mail that they match") }
         if let rule {
             try file.setMembers(rule, senders)
         } else {
-            // Later rules win, so the order is: all mail, single clients, and then the operator's rules.
-            let index = clients.isEmpty ? 0 : file.items("rewrite").prefix(while: continuing.contains).count
+            let index = clients.networks.first.map(indexOfNewRule) ?? 0
             let condition: JSON = clients.isEmpty ? [:] : ["client": clients]
             try file.insert(condition.merging(senders).adding("continue", true), into: "rewrite", at: index)
         }
@@ -50,5 +57,69 @@ extension SetupOptions {
         if clients.isEmpty, !address.localPart.isEmpty, [nil, former].contains(file.string(Self.bounceSender)) {
             try file.set(Self.bounceSender, to: sender)
         }
+    }
+
+    /// Later rules win, so a rule directly follows the wider ones, and precedes narrower ones and the operator's.
+    private func indexOfNewRule(for network: AddressRange) -> Int {
+        let wider = continuingSenderRules.filter { rule in
+            let networks = file.strings("\(rule).client").networks
+            return networks.isEmpty || networks.contains { $0.covers(network) }
+        }
+        return file.items("rewrite").lastIndex(where: wider.contains).map { $0 + 1 } ?? 0
+    }
+
+    private mutating func stopForcing(on clients: [String]) throws {
+        guard let rule = senderRule(for: clients) else {
+            let others = senderRules.map { file.strings("\($0).client").joined(separator: ",") }
+                .map { $0.isEmpty ? "no --client" : "--client \($0)" }
+            let remedy = others.isEmpty ? "see rewrite in the file" : "to remove another, give \(others.listed("or"))"
+            return notes.append(
+                "no rule forces a sender for \(clients.isEmpty ? "all clients" : listed(clients)); \(remedy)")
+        }
+        // The operator may have chosen the same address with --bounce-from, so it stays.
+        if clients.isEmpty, !arguments.has("bounce-from"), let sender = file.string(Self.bounceSender),
+            sender == file.string("\(rule).envelopeSender")
+        {
+            notes.append("bounces are still sent from \(sender); to undo that too, use --bounce-from ''")
+        }
+        try file.prune(rule)
+    }
+
+    private mutating func explainEffects(of sender: String, on clients: [String]) {
+        let mail = clients.isEmpty ? "all mail" : "mail from \(listed(clients))"
+        for (index, route) in file.items("routes").enumerated() {
+            let patterns = senderPatterns(of: route)
+            guard !patterns.isEmpty else { continue }
+            warnings.append(
+                "routes[\(index)] selects mail by sender (\(listed(patterns))), but now sees \(sender) for \(mail), "
+                    + "which may leave by another upstream. Route by client or user, or narrow the rule with --client")
+        }
+        let mailbox = sender.hasPrefix("@") ? "the same name \(sender)" : sender
+        notes.append("replies and bounces for \(mail) now go to \(mailbox); use a mailbox that somebody reads")
+        let own = file.items("rewrite").filter { $0 != senderRule(for: clients) && !continuingSenderRules.contains($0) }
+        if own.flatMap(file.keys).contains(where: ["envelopeSender", "fromAddress", "from"].contains) {
+            notes.append("your own rules in rewrite still set the sender of the mail that they match")
+        }
+        let relaying = file.strings("smtp.relayFrom").networks
+        for (client, network) in zip(clients, clients.networks)
+        where !relaying.contains(where: { $0.covers(network) || network.covers($0) }) {
+            notes.append("\(client) is not in smtp.relayFrom; unless it logs in, add it to --relay-from")
+        }
+    }
+
+    /// The conditions of a route that a forced sender affects. The null sender is never replaced.
+    private func senderPatterns(of route: String) -> [String] {
+        let headers = file.keys("\(route).header").filter { $0.lowercased() == "from" }.map { "header.\($0)" }
+        return (["sender", "senderDomain"] + headers).flatMap { file.strings("\(route).\($0)") }.filter { $0 != "<>" }
+    }
+}
+
+extension [String] {
+    fileprivate var networks: [AddressRange] { compactMap { AddressRange($0) } }
+}
+
+extension AddressRange {
+    fileprivate func covers(_ other: AddressRange) -> Bool {
+        prefixLength <= other.prefixLength && contains(other.base)
     }
 }

@@ -19,6 +19,13 @@ extension SetupOptions {
         var found = try findUpstream(address, role)
         if let upstream = found {
             if role == .removed || address == "" { return try removeUpstream(upstream) }
+            if let address, role == .fallback, mainUpstreams == [name(of: upstream)],
+                !addresses(of: upstream).contains(address)
+            {
+                throw UsageError(
+                    "\(address) is on the same host as the main upstream \(name(of: upstream)), and setup tells "
+                        + "upstreams apart by host. Choose another host, or add it to upstreams and routes in the file")
+            }
             if let address { try changeAddress(of: upstream, to: address, provider) }
         } else if let address, !address.isEmpty {
             found = try addUpstream(provider?.rawValue ?? (role == nil ? "first" : "relay"), at: address, provider)

@@ -149,6 +149,9 @@ def tables_and_words():
             lines = Running(stage, "find", "--config", node.path, columns=columns).finish(0).splitlines()
             check(reply in " ".join(" ".join(lines).split()), f"the reply is cut: {lines}")
             equal((max(map(len, lines)) <= columns, len(lines) == 2), (True, columns == 250), f"the layout of {lines}")
+        check(reply in command(node, "trace", lines[1].split()[2]).stdout, "the trace wraps in a pipe")
+        narrow = Running(stage, "upstreams", "--config", node.path, columns=60).finish(0)
+        check("-" not in map(str.strip, narrow.splitlines()), f"a dash has its own line: {narrow}")
         check("baton find --state bounced" in command(node, "queue", "list", "--state", "failed").stderr, "no hint")
         for noun in "node", "lease", "journal", "event", "ban", "rule", "suppression", "user":
             for spelling in noun, f"{noun}s":

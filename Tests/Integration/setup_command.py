@@ -2,6 +2,7 @@
 """`baton setup` changes only what was asked, or refuses."""
 
 import base64
+import itertools
 import json
 import os
 import re
@@ -297,15 +298,50 @@ def hand_edits():
             expected = {
                 '+ smtp.listeners[1].address: "10.0.0.1:25"', '+ smtp.listeners[1].malformed: "reject"',
                 '+ smtp.relayFrom: ["10.0.0.20", "10.0.0.21"]', '+ routes[1].fallback[1]: ["relay"]',
-                '+ admin.listen: "127.0.0.1:7480"', "+ rewrite[0].continue: true", '+ rewrite[1].remove: "X-Mailer"',
+                '+ admin.listen: "127.0.0.1:7480"', "+ rewrite[0].continue: true",
             }
             equal(expected - set(changes(said)), set(), f"changes that are missing in {said}")
-            check("api stays on" in said, said)
+            check("api stays on" in said and "X-Mailer" not in said, said)
+            equal(re.findall(r"warning: (routes\S+) selects mail by sender", said), ["routes[0]"], "affected routes")
             equal(Path(password).read_text(), "for a", "the other upstream's password")
             check("routes[0]" in setup(stage, "--upstream b.example:25 --role none", 1), "a route loses its upstream")
             setup(stage, "--remove-port 25 --relay-from 10.0.0.20 --services= --force-sender= "
                   "--upstream c.example:587 --role none")
             equal(file.read_bytes(), original, "the file")
+
+
+def forced_senders():
+    """the narrowest client's rule comes last in any order, and setup explains what a forced sender changes"""
+    rules = ["all@x.example", "net@x.example --client 10.0.0.0/24", "one@x.example --client 10.0.0.20"]
+    for order in itertools.permutations(rules):
+        with Stage() as stage:
+            for rule in order:
+                said = setup(stage, f"--upstream a.example:25 --relay-from 10.0.0.20 --force-sender {rule}")
+                check("somebody reads" in said and not re.search("warning|not in smtp.relayFrom|- rewrite", said), said)
+            text = Path(stage.directory, "baton.json5").read_text()
+            equal(re.findall(r'envelopeSender: "(\w+)', text), ["all", "net", "one"], f"the rules after {order}")
+    with Stage() as stage:
+        setup(stage, "--upstream a.example:25 --force-sender all@x.example")
+        for words, expected in (
+            ("one@x.example --client 10.0.0.20,10.0.1.0/24", "10.0.0.20 is not in smtp.relayFrom"),
+            ("", "bounces are still sent from all@x.example"),
+            ("", "--client 10.0.0.20"),
+            (" --client 10.0.0.20/32", '- rewrite[1].client: ["10.0.0.20"]'),
+        ):
+            said = setup(stage, f"--force-sender={words}")
+            check(expected in said, said)
+
+
+def ports():
+    """setup says when a port will not do what the operator probably expects"""
+    with Stage() as stage:
+        setup(stage, "--upstream 10.0.0.1:25 --port 25")
+        file = Path(stage.directory, "baton.json5")
+        file.write_text(file.read_text().replace("127.0.0.1:2525", "10.0.0.1:2525"))
+        check("port 25 stays on loopback" in setup(stage, "--port 25 --relay-from 10.0.0.20"), "no note")
+        check("note:" not in setup(stage, "--port 26"), "a note for an ordinary port")
+        equal(setup(stage, "--port 465,587").count("--services submission"), 2, "notes for submission ports")
+        check("same host" in setup(stage, "--upstream 10.0.0.1:26 --role fallback", 2), "no reason")
 
 
 @declare(needs="released")
@@ -352,8 +388,17 @@ def one_machine():
             equal(mail.sender, sender, "the envelope sender")
             check(f"Printer <{sender}>".encode() in mail.content, "From is not rewritten")
             check(b"by relay.example.com" in mail.content, "the host name is not in Received")
+        found = until(lambda: json.loads(command(node, "find", "scans@", "--json").stdout)["mail"], "history")
+        header, event = command(node, "trace", found[0]["id"]).stdout.split("\n\n")[1].splitlines()[:2]
+        equal(header.index("WHAT"), event.index("accepted"), "the last column of the trace")
+        check("new sender" in command(node, "find", "p@printer.lan").stderr, "an empty result has no advice")
+        for noun in "users", "domains", "lists":
+            equal(command(node, noun).stdout, command(node, noun, "list").stdout, f"baton {noun}")
+        check("all mail waits" in command(node, "upstreams", "disable", "first").stderr, "no warning")
         said = setup(stage, f"--upstream 127.0.0.1:{free_port()} --role fallback")
         check('+ routes[0].fallback: ["relay"]' in said, said)
+        equal(command(node, "reload").returncode, 0, "the reload")
+        equal(command(node, "upstreams", "disable", "first").stderr, "", "the warning while a fallback remains")
         public = f"--public-name localhost --certificate-file {pem} --key-file {key}"
         said = setup(stage, public)
         check("0.0.0.0" not in said and "smtp.hostname" not in said, f"a certificate changes too much: {said}")
@@ -392,4 +437,4 @@ def calm_start():
 
 
 main(member, refusals, providers, former_presets, invitations, deployment, renewal, joining, hand_edits, released_files,
-     one_machine, calm_start)
+     forced_senders, ports, one_machine, calm_start)

@@ -44,6 +44,8 @@ package struct TextTable {
         guard let columns = Output.columns, start.count + lastCell.count > columns, heads.last?.side == .left else {
             return [start + lastCell]
         }
+        // A dash means no value, which needs no line of its own.
+        if lastCell == "-" { return [start] }
         let room = columns - start.count
         guard room >= Self.narrowestWrappedColumn else {
             return [start] + folded(lastCell, columns - 4).map { "    " + $0 }

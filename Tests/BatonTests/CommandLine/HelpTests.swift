@@ -32,12 +32,14 @@ struct HelpTests {
         for command in Baton.commands { #expect(CommandAliases.resolve(command.path) == command.path) }
     }
 
-    @Test("a group's name hides no command's help, and is no command itself")
+    @Test("a group's name hides no command's help, and only a plural runs a command")
     func groups() async {
         for group in HelpPage.groups {
             #expect(!Baton.commands.contains { $0.name == group.name })
             #expect(await Baton.run([group.name, "--help"]) == 0)
-            #expect(await Baton.run([group.name]) == 2)
+            // A plural such as `users` lists its objects, so it tries to reach a node.
+            let isPlural = ["users", "templates", "lists", "webhooks"].contains(group.name)
+            #expect(await Baton.run([group.name, "--socket", "/nonexistent/admin.sock"]) == (isPlural ? 3 : 2))
         }
     }
 

@@ -17,6 +17,7 @@ enum CommandAliases {
     /// Rewrites a command line to the spelling in the table of commands.
     static func resolve(_ words: [String]) -> [String] {
         guard let first = words.first else { return words }
+        if impliesList(first, words.dropFirst()) { return resolve([first, "list"] + words.dropFirst()) }
         let nouns = spellings(of: first)
         if let verb = words.dropFirst().first {
             let command = Baton.commands.first { nouns.contains($0.path[0]) && $0.path.dropFirst() == [verb] }
@@ -25,6 +26,14 @@ enum CommandAliases {
         }
         let known = nouns.first { noun in Baton.commands.contains { $0.path[0] == noun } }
         return [known ?? first] + words.dropFirst()
+    }
+
+    /// A plural without a verb lists its objects, unless it is a command itself or help is wanted.
+    private static func impliesList(_ word: String, _ rest: ArraySlice<String>) -> Bool {
+        guard nouns.contains(where: { $0 + "s" == word }), !Baton.commands.contains(where: { $0.path == [word] }) else {
+            return false
+        }
+        return rest.first?.hasPrefix("-") != false && !rest.contains("--help") && !rest.contains("-h")
     }
 
     /// The verbs that a noun has only as aliases.

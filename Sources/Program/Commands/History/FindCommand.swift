@@ -49,6 +49,11 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
     for flag in [MailParameter.complained, .uncertain] where arguments.has(flag.rawValue) { query[flag] = "1" }
     return try client.show(Endpoints.findMail.query(query), arguments) { found in
         let (answer, refusals) = (found.accepted, found.refusals)
+        defer {
+            if answer.mail.isEmpty, refusals.refused == nil, !arguments.has("csv") {
+                Output.write(FindText.otherPlaces, to: STDERR_FILENO)
+            }
+        }
         if arguments.text("state") == "refused" {
             return Output.write(arguments.has("csv") ? refusals.csv : found.refusedText)
         }
@@ -62,6 +67,14 @@ private func find(_ arguments: Arguments) async throws -> Int32 {
 }
 
 enum FindText {
+    static let otherPlaces = """
+        where else to look:
+          a client that may not relay is only in the log: journalctl -u baton
+          mail with a replaced sender is found by its new sender, or its recipient
+          to search replies, use --reply TEXT; for a state, --state STATE
+
+        """
+
     static func text(_ answer: FindAnswer) -> String {
         guard !answer.mail.isEmpty else {
             let since = answer.since.map { "; the history begins at \($0.prefix(10))" } ?? "; the history is empty"

@@ -23,20 +23,23 @@ private func trace(_ arguments: Arguments) async throws -> Int32 {
 
 enum TraceText {
     static func text(_ trace: TraceAnswer) -> String {
-        var lines = folded(headline(trace), TextTable.width)
-        lines += wrapped(verdict(trace), lead: "", indent: "")
-        lines += ["", "TIME (UTC)    NODE  WHAT"]
+        let isPiped = Output.columns == nil
+        var lines = folded(headline(trace), isPiped ? .max : TextTable.width)
+        lines += isPiped ? [verdict(trace).joined(separator: " · ")] : wrapped(verdict(trace), lead: "", indent: "")
+        let nodeWidth = trace.events.map(\.node.count).reduce("NODE".count, max)
+        func padded(_ node: String) -> String { node + String(repeating: " ", count: nodeWidth - node.count) }
+        lines += ["", "TIME (UTC)    \(padded("NODE"))  WHAT"]
         var day = trace.accepted.prefix(10)
         for event in trace.events {
             if event.time.prefix(10) != day {
                 day = event.time.prefix(10)
                 lines.append(String(day))
             }
-            let node = event.node + String(repeating: " ", count: max(0, 4 - event.node.count))
+            let node = padded(event.node)
             let mark = event.mark.map { "[\(StateWords.word(forQueue: $0))]" } ?? ""
             let left = "\(event.time.dropFirst(11).dropLast())  \(node)  "
             let room = TextTable.width - left.count - (mark.isEmpty ? 0 : mark.count + 2)
-            let what = folded(event.text, room)
+            let what = folded(event.text, isPiped ? .max : room)
             for (index, part) in what.enumerated() {
                 let lead = index == 0 ? left : String(repeating: " ", count: left.count)
                 let isLast = index == what.count - 1

@@ -68,5 +68,9 @@ private func change(_ verb: String, _ endpoint: Endpoint<Attribution, UpstreamsA
     let body = Attribution(by: by, reason: arguments.text("reason"))
     let bytes = try client.bytes(from: endpoint[name], body)
     if arguments.has("json") { Output.write(bytes) } else { Output.line("\(name) is \(verb)d") }
+    let answer: UpstreamsAnswer = try client.decode(bytes)
+    if verb == "disable", answer.upstreams.allSatisfy({ $0.name == name || $0.state == .disabled }) {
+        Output.error("warning: no upstream is enabled, so all mail waits; to undo, run: baton upstreams enable \(name)")
+    }
     return 0
 }

@@ -29,6 +29,7 @@ enum UpstreamText {
         if isBrief, upstreams.allSatisfy({ $0.trust == 100 && $0.lowestAt?.trust ?? 100 == 100 }) {
             table.removeColumns(["TRUST", "LOWEST AT"])
         }
+        if Output.columns != nil, upstreams.allSatisfy({ $0.lowestAt == nil }) { table.removeColumns(["LOWEST AT"]) }
         return table.lines
     }
 

@@ -67,6 +67,7 @@ extension AdminAPI {
         .bind(Endpoints.message) { try await $0.queue($1).message($1.parameter) },
         .bindRaw(Endpoints.messageContent) { api, request, _ in try await api.messageContent(request) },
         .bind(Endpoints.storedMessage) { try await $0.storedMessage($1) },
+        .bind(Endpoints.announceExport) { try await $0.announceExport($1, $2) },
         .bind(Endpoints.trace) { try await $0.trace($1.parameter, $1) },
         .bind(Endpoints.dialogue) { try await $0.queue($1).dialogue($0.identify($1.parameter, $1).id) },
         .bind(Endpoints.queueAction) { try await $0.act($1, $2) },

@@ -25,6 +25,7 @@ package struct Features: Sendable {
     let complaints: ComplaintWatch
     let domains: DomainWatch
     let alerts: AlertWatch
+    let exportTickets = ExportTickets()
     // These two examine the relay itself, so they are nil in unit tests.
     var examination: SelfExamination?
     var upstreamChecker: UpstreamChecker?

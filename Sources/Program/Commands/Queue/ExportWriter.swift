@@ -26,6 +26,9 @@ struct ExportedMessage: Codable {
     }
 }
 
+/// The parameters that tell the node how to audit a read of content.
+enum ViewParameter: String, QueryParameter { case by, ticket }
+
 /// Writes each message into a directory as two files: `ID.json` with the envelope and its state, and `ID.eml` with the content.
 final class ExportWriter {
     /// The output of `--json`.
@@ -40,6 +43,7 @@ final class ExportWriter {
     private(set) var written = 0
     var skipped = 0
     private var incomplete = 0
+    private var view: Query<ViewParameter> = [.by: invoker]
     private let encoder = JSONEncoder()
 
     init(_ directory: String) throws(CommandFailure) {
@@ -50,11 +54,26 @@ final class ExportWriter {
         }
     }
 
+    /// Has the node audit the export of these messages in one entry.
+    func announce(_ messages: [MessageAnswer], to client: AdminClient) throws {
+        struct Request: Encodable {
+            let ids: [String]
+            let by: String
+        }
+        struct Response: Decodable { let ticket: String }
+        guard !messages.isEmpty else { return }
+        let endpoint = Endpoint<Attribution, Response>.post("queue/export", .operate, audit: "queue view")
+        let body = Array(try encoder.encode(Request(ids: messages.map(\.id), by: invoker)))
+        // Older nodes lack the route. The export also works without a ticket.
+        view[.ticket] = try? client.call(endpoint, json: body).ticket
+    }
+
     /// Fetches a queued message from the cluster, and writes its `.eml` and `.json` files.
     func write(_ message: MessageAnswer, from client: AdminClient) throws {
         // The content is worth exporting even if this fails. `finish` reports how many messages were exported without `stored`.
-        let stored = try? client.call(Endpoints.storedMessage[message.id])
-        try write(message, stored: stored, content: client.bytes(from: Endpoints.messageContent[message.id]))
+        let stored = try? client.call(Endpoints.storedMessage[message.id].appending(view))
+        try write(
+            message, stored: stored, content: client.bytes(from: Endpoints.messageContent[message.id].appending(view)))
     }
 
     func write(_ message: MessageAnswer, stored: BackupMessage?, content: [UInt8]) throws {

@@ -115,7 +115,7 @@ private func show(_ arguments: Arguments) async throws -> Int32 {
     let id = try arguments.plain(1...1, "one message id")[0]
     let client = try AdminClient(arguments)
     guard !arguments.has("raw") else {
-        Output.write(try client.bytes(from: Endpoints.messageContent[id]))
+        Output.write(try client.bytes(from: Endpoints.messageContent[id].appending([ViewParameter.by: invoker])))
         return 0
     }
     return try client.show(Endpoints.message[id], arguments) { message in
@@ -220,6 +220,7 @@ private func export(_ arguments: Arguments) async throws -> Int32 {
     var page = try client.call(endpoint)
     let (writer, total) = (try ExportWriter(directory), page.matched)
     while true {
+        try writer.announce(page.messages, to: client)
         for message in page.messages {
             do {
                 try writer.write(message, from: client)

@@ -6,16 +6,30 @@ internal import QueueControl
 
 /// The routes that reveal the content of mail. The node that the user asked writes the audit entry before it responds.
 extension AdminAPI {
+    private enum ViewParameter: String, QueryParameter { case by, ticket }
+
+    func announceExport(_ request: RoutedRequest, _ body: ExportRequest) async throws -> ExportAnswer {
+        guard (1...RequestLimits.listed).contains(body.ids.count) else {
+            throw ServiceError("ids: expected 1 to \(RequestLimits.listed) message ids")
+        }
+        let ids = Set(try body.ids.map { try Parse.id($0, "ids").description })
+        let user = try currentUser(request).name
+        await auditView(of: ids.sorted(), as: "export", request)
+        return ExportAnswer(ticket: features.exportTickets.issue(for: ids, to: user))
+    }
+
     func messageContent(_ request: RoutedRequest) async throws(ServiceError) -> HTTPResponse {
         let message = try await queue(request).message(request.parameter)
         let content = try await queue(request).content(of: message)
-        await auditView(of: [message.id], request)
+        if !redeemTicket(for: .content, of: message.id, request) { await auditView(of: [message.id], request) }
         return HTTPResponse(contentType: "message/rfc822", body: content)
     }
 
     func storedMessage(_ request: RoutedRequest) async throws(ServiceError) -> BackupMessage {
         let message = try await services.storedMessage(request.parameter, isLocal: isLocal(request))
-        if message.hasTemplateData { await auditView(of: [message.id], as: "template data", request) }
+        if message.hasTemplateData, !redeemTicket(for: .stored, of: message.id, request) {
+            await auditView(of: [message.id], as: "template data", request)
+        }
         return message
     }
 
@@ -38,8 +52,21 @@ extension AdminAPI {
         if let form { view.subject += " (\(form))" }
         if ids.count > AuditedChange.shownNames { view.messages = ids }
         let viewer = Caller(
-            name: request.by, reason: request.reason, origin: caller(request).origin, action: "queue view")
+            name: viewerName(request), reason: request.reason, origin: caller(request).origin, action: "queue view")
         // An export must stay fast in a cluster that has lost its majority.
         await services.audit(view, by: viewer, waitsForMajority: false)
+    }
+
+    /// A GET has no body, so on the socket a command names its operator in the query.
+    private func viewerName(_ request: RoutedRequest) -> String {
+        guard case .local = scope, let name = Query<ViewParameter>(items: request.query)[.by] else { return request.by }
+        return name.truncated(toBytes: RequestLimits.name)
+    }
+
+    private func redeemTicket(for part: ExportTickets.Part, of id: String, _ request: RoutedRequest) -> Bool {
+        guard let token = Query<ViewParameter>(items: request.query)[.ticket],
+            case .user(let user, _) = request.principal
+        else { return false }
+        return features.exportTickets.redeem(token, for: part, of: id, by: user)
     }
 }

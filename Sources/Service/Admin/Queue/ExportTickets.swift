@@ -1,0 +1,58 @@
+internal import NodeServices
+internal import Platform
+internal import Primitives
+internal import Synchronization
+
+extension Endpoints {
+    static let announceExport = Endpoint<ExportRequest, ExportAnswer>
+        .post(
+            "queue/export", .operate, "audits an export in one entry, and returns a `ticket` for its reads",
+            audit: "queue view")
+}
+
+struct ExportRequest: EndpointRequest, Codable {
+    static let fields = BodyField.all(in: Self())
+
+    var ids: [String] = []
+
+    init() {}
+
+    init(body: JSONBody) throws(ServiceError) { self = try body.decode(like: #"{"ids": ["01J…"]}"#) }
+}
+
+struct ExportAnswer: Codable, Sendable {
+    var ticket: String
+}
+
+/// The reads that were audited in advance. Losing a ticket is safe, because its reads are then audited one by one.
+final class ExportTickets: Sendable {
+    enum Part { case content, stored }
+
+    private struct Ticket {
+        let token, user: String
+        let expiry: ContinuousClock.Instant
+        var unread: [Part: Set<String>]
+    }
+
+    private static let maximumCount = 16
+    private static let lifetime = Duration.minutes(60)
+
+    private let tickets = Mutex<[Ticket]>([])
+
+    func issue(for ids: Set<String>, to user: String) -> String {
+        let ticket = Ticket(
+            token: hexadecimal(randomBytes(16)), user: user, expiry: .now + Self.lifetime,
+            unread: [.content: ids, .stored: ids])
+        tickets.withLock { $0 = Array($0.suffix(Self.maximumCount - 1)) + [ticket] }
+        return ticket.token
+    }
+
+    /// Whether the ticket covers this read. It covers each part of a message once.
+    func redeem(_ token: String, for part: Part, of id: String, by user: String) -> Bool {
+        tickets.withLock { tickets in
+            tickets.removeAll { $0.expiry < .now }
+            guard let index = tickets.firstIndex(where: { $0.token == token && $0.user == user }) else { return false }
+            return tickets[index].unread[part]?.remove(id) != nil
+        }
+    }
+}

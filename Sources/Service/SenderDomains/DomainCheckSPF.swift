@@ -17,6 +17,8 @@ extension DomainCheck {
 
     /// The number of a provider's addresses that are tested.
     private static let samples = 12
+    /// Reserved addresses that are far apart, so that only a record that authorizes every host covers them all.
+    private static let unrelatedHosts = ["192.0.2.1", "198.19.255.254", "100.127.255.254"].compactMap { IPAddress($0) }
 
     mutating func checkPolicy(of sender: String, _ upstreams: [SendingAnswer.Upstream]) async {
         let records: [String]
@@ -56,7 +58,20 @@ extension DomainCheck {
                 !missing.contains { $0.sendingHost == need.sendingHost && $0.term == need.term }
             }
         }
-        if let everybody = IPAddress("192.0.2.1"), await policy.check(everybody, for: sender).result == .pass {
+        var authorizesEveryHost = true
+        for address in Self.unrelatedHosts where authorizesEveryHost {
+            let verdict = await policy.check(address, for: sender)
+            authorizesEveryHost = verdict.result == .pass
+            // Without a known sending address, nothing above has evaluated the record.
+            if verdict.result == .permanentError, allowed.isEmpty, missing.isEmpty {
+                let text = "\(sender): receivers get an error (permerror): \(verdict.reason)"
+                // The real address may match a term before the lookup that fails.
+                guard verdict.lookups == 0 else { return addFinding(.fail, "spf", text) }
+                for upstream in upstreams { passesSPF[upstream.name] = false }
+                return addCertainFailure("spf", text)
+            }
+        }
+        if authorizesEveryHost {
             addFinding(
                 .fail, "spf", "\(sender) authorizes every host on the internet: end its record with ~all or -all")
         }

@@ -92,8 +92,9 @@ struct AudienceSurvey: Sendable {
         }
         if !isSigned {
             warnings.append(
-                "there is no DKIM key for the sender's domain; unless the upstream signs the mail, large mailbox providers will "
-                    + "reject it: see baton domain add")
+                "no DKIM key signs for the sender's domain; unless the upstream signs the mail, large mailbox providers will "
+                    + "reject it: publish the DNS record of a pending key (baton domain list), or else see baton domain add"
+            )
         }
         return (warnings, missing.sorted())
     }

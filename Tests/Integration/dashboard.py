@@ -11,6 +11,7 @@ import json
 import os
 import signal
 import subprocess
+import tempfile
 from datetime import UTC, datetime, timedelta
 from unittest import mock
 from urllib.parse import urlencode
@@ -101,6 +102,7 @@ def overview(page):
     equal(page.texts(".legend span")[:2], [hour, "delivered 0"], "the selected interval")
     for table, text in ("queued", "deferred"), ("destinations", "example.org"):
         page.open("overview")
+        check("Idle" not in page.text("li:has(#upstreams) strong"), "delivery is idle although mail is deferred")
         page.click(f"#{table} a", text)
         page.expect(lambda: page.column("messages", "To") + page.column("messages", "State"), [BUSY, "deferred"], text)
 
@@ -176,7 +178,7 @@ def search(page):
     heights = page.execute_script("return [...document.querySelectorAll('#results tr')].map(e => e.offsetHeight)")
     check(max(heights) < 42, f"a result takes more than one line: {heights}")
     equal(page.texts("form label"), ["Address, part of one, or any ID"], "the visible fields")
-    for text, found in ("usy@exam", BUSY), (page.ids[ANN], ANN), (GONE, GONE):
+    for text, found in ("usy@exam", BUSY), (page.ids[ANN], ANN), (GONE, GONE), (f"mailto:{ANN}?subject=a", ANN):
         page.type("[name=text]", text + "\n")
         page.expect(lambda: page.column("results", "To"), [found], f"a search for {text}")
     page.open("mail")
@@ -410,6 +412,14 @@ def sender(page):
     for limit, shown in ("50", "50 messages"), ("", "none"):
         page.act(f"Edit key {name}", messagesPerHour=limit)
         page.expect(lambda: page.values(".properties").get("Hourly limit"), shown, "the edited limit")
+    page.click(".action", f"Edit key {name}")
+    page.expect_text("#dialog-title", "Edit the key")
+    page.run("key", "add", name, "--replace", "--sender", "app@example.com", "--bounce-mail", "off")
+    page.confirm(senders="example.com, example.org")
+    page.expect_text("#dialog-error", "changed in the meantime")
+    page.confirm(senders="example.com", messagesPerHour="60")
+    page.expect(lambda: [page.values(".properties").get(key) for key in ("Hourly limit", "May send as", "Bounce mail")],
+                ["60 messages", "app@example.com", "off"], "the settings after two concurrent edits")
     page.act(f"Rotate key {name}")
     new = shown_secret(page, "Secret")
     page.expect(lambda: page.column("key-secrets", "Secret"), ["current", "old"], "the secrets")
@@ -449,6 +459,7 @@ def domains(page):
     value = record["TXT value"]
     strings = " ".join(f'"{value[start:start + 200]}"' for start in range(0, len(value), 200))
     policies = '@ TXT "v=spf1 +all"\n_dmarc TXT "v=DMARC1; p=none"\n'
+    policies += 'two TXT "v=spf1 -all"\ntwo TXT "v=spf1 ~all"\none TXT "v=spf1 ip4:192.0.2.1 -all"\n'
     page.dns.zone("example.com", f"{record['Record name'].rstrip('.')}. TXT {strings}\n{policies}")
     page.click("button", "Check DNS now")
     page.expect_text(".key .badge", "DNS record published")
@@ -456,6 +467,10 @@ def domains(page):
     page.expect_text("[data-check=spf]", "authorizes every host")
     page.inspect_layouts("domain-checked")
     equal(page.call("domains/no-domain/check").status, 400, "checking an invalid name")
+    for name, failures in ("two", [True]), ("one", []):
+        lines = page.api(f"domains/{name}.example.com/check")["lines"]
+        equal(["2 SPF records" in line["text"] for line in lines if (line["check"], line["result"]) == ("spf", "fail")],
+              failures, f"the SPF failures of {name}")
 
     page.act("Add domain", name="shop.example.com")
     page.expect_text("#dialog-title", "Created a key")
@@ -469,6 +484,8 @@ def domains(page):
     page.inspect("domain-rotated")
     page.act("Remove shop.example.com")
     page.expect(lambda: page.texts(".domain h2"), ["example.com"], "domains")
+    page.open("domains?name=https://two.example.com/", "admin")
+    page.expect_text("[data-check=spf]", "2 SPF records")
 
 
 @browser_test
@@ -563,8 +580,12 @@ def broadcasts(page):
     page.execute_script("document.querySelector('dialog [name=start]').value = arguments[0]", start)
     page.confirm(**{"from": "news@example.com"})
     page.expect_text("#dialog-title", "Send sale to 2 contacts of news?")
+    page.click("#dismiss")
+    page.expect_text("#dialog-title", "New broadcast")
+    page.confirm()
+    page.expect_text("#dialog-title", "Send sale to 2 contacts of news?")
     equal(len(page.api("broadcasts")["broadcasts"]), 1, "broadcasts before the confirmation")
-    equal(page.values("dialog")["Start"], f"{start}:00", "the start")
+    equal(page.values("dialog")["Start"], f"{start}:00 UTC", "the start")
     page.inspect("broadcast-review")
     page.confirm(reason="a test")
     equal((page.column("lists", "Contacts"), page.column("templates", "Name")), (["2"], ["issue", "sale"]), "tables")
@@ -618,6 +639,7 @@ def content(page):
     page.click("button", "Show content")
     page.expect(lambda: page.preview("mail.getElementById('logo').naturalWidth"), 1, "the attached image")
     equal((page.values("#content")["Subject"], views()), (dashboard_mail.SUBJECT, [("olga", message)]), "the view")
+    check("Grüße für" not in page.preview("mail.body.innerText"), "the preview includes the text alternative")
     page.inspect_layouts("content", BLOCKED)
     check_preview_is_inert(page, tripwire)
     for view, text in ("Text", f"Grüße für 5 € {MARKUP}"), ("HTML source", "<script>"), ("Headers", "Received: from"):
@@ -631,9 +653,10 @@ def content(page):
     page.click("button", "Download message")
     check(page.downloaded(f"{message}.eml").endswith(sent), "the download differs from the message")
 
-    page.run("queue", "show", message[:20].lower(), "--raw")
+    with mock.patch.dict(os.environ, SUDO_USER="dave"):
+        page.run("queue", "show", message[:20].lower(), "--raw")
     page.api(f"backup/messages?node=b&ids={message}")
-    equal(views(), [("admin", f"{message} (backup)"), ("admin", message), ("olga", message)], "other ways to view it")
+    equal(views(), [("admin", f"{message} (backup)"), ("dave", message), ("olga", message)], "other ways to view it")
     page.run("queue", "cancel", message)
     equal(tripwire.connections, 0, "connections")
     # Without the dashboard, the same HTML does reach the server.
@@ -655,6 +678,35 @@ def awkward_content(page):
         [message for message, _ in dashboard_mail.AWKWARD])
     for found, (message, expected) in zip(parsed, dashboard_mail.AWKWARD, strict=True):
         equal(found, expected, repr(message[:80]))
+    message = page.queue(dashboard_mail.mixed_message(), "mixed@example.net")
+    page.open(f"message/{message}")
+    page.click("button", "Show content")
+    equal(page.preview("mail.body.innerText").split(), ["Привет", "<b>Footer"], "the preview")
+    for name, text in ("part-1.eml", "Inner"), ("part-2.ics", "VCALENDAR"), ("part-3.txt", "5.1.1"):
+        page.click("button", f"Show {name}")
+        page.expect_text(".attachment pre", text)
+    page.run("queue", "cancel", message)
+
+
+@browser_test
+def export_audit(page):
+    """an export is one audit entry with the operator's name; a read that no such entry covers gets its own"""
+    def viewers(message):
+        entries = page.api(f"audit?text={message}")["entries"]
+        return sorted(one["by"] for one in entries if one["action"] == "queue view")
+
+    ids = [page.queue(f"Subject: {n}\r\n\r\nHello\r\n".encode(), f"export{n}@example.net") for n in range(4)]
+    with mock.patch.dict(os.environ, SUDO_USER="carol"), tempfile.TemporaryDirectory() as directory:
+        page.run("queue", "export", directory, *ids)
+        equal(len(os.listdir(directory)), 8, "the exported files")
+    equal([entry["count"] for entry in page.api("audit?by=carol")["entries"]], [4], "the export's entries")
+    ticket = json.loads(page.call("queue/export", {"ids": ids[:3]}, "olga").body)["ticket"]
+    for index, user in (0, "olga"), (1, "olga"), (1, "olga"), (2, "admin"), (3, "olga"):
+        equal(page.call(f"queue/{ids[index]}/raw?ticket={ticket}&by=dave", user=user).status, 200, "a read")
+    equal([viewers(message) for message in ids],
+          [["carol", "olga"], ["carol", "olga", "olga"], ["admin", "carol", "olga"], ["carol", "olga"]],
+          "a covered read, a repeated one, another user's, and one of another message")
+    page.run("queue", "cancel", *ids)
 
 
 @declare("all", needs="optimised")
@@ -732,7 +784,7 @@ def connect(page):
     equal(page.call("mail/test", test, "rita").status, 403, "a reader's test")
     for wrong in None, "nobody", "a@example.net\r\nBcc: b@example.net", '"a\r\nBcc: b"@example.net':
         equal(page.call("mail/test", test | {"to": wrong}).status, 400, f"a test to {wrong!r}")
-    page.act("Send a test message", **test)
+    page.act("Send a test message", **test | {"from": "Shop <app@example.com>"})
     (mail,) = until(lambda: arrived(test["to"]), "the test message arrives")
     equal((mail.sender, mail.parsed()["Subject"]), (test["from"], "Test message from Baton"), "the message")
     page.click("dialog a", "Follow its delivery")
@@ -918,5 +970,5 @@ if __name__ == "__main__":
     with Stage() as shared_stage:
         main(sign_in, overview, time_zones, reports, search, message_actions, bulk_actions, router, cluster,
              suppressions, users, sender, domains, webhooks, alerts_and_unsubscribes, broadcasts, template_preview,
-             template_data, connect, content, awkward_content, large_content, drained_node, roles, layout, held_sender,
-             silent_upstream, quarantined_message, outage)
+             template_data, connect, content, awkward_content, export_audit, large_content, drained_node, roles, layout,
+             held_sender, silent_upstream, quarantined_message, outage)

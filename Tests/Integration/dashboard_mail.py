@@ -52,7 +52,7 @@ def hostile_message(html):
     message["From"], message["Subject"], message["X-Long"] = f'"{MARKUP}" <app@example.com>', SUBJECT, "w" * 900
     message.set_content(f"Grüße für 5 € {MARKUP}", charset="iso-8859-15", cte="quoted-printable")
     message.add_alternative(html, subtype="html", charset="koi8-r", cte="base64")
-    message.get_payload(1).add_related(PIXEL, "image", "gif", cid="<logo@shop>", filename="logo.gif")
+    message.get_payload(1).add_related(PIXEL, "application", "octet-stream", cid="<logo@shop>", filename="logo.gif")
     message.add_attachment(ALL_BYTES, "application", "pdf", filename="invoice\u202e.pdf")
     message.add_attachment(html, subtype="html", filename=f"{'Prüfung ' * 9}{MARKUP}.html")
     return message.as_bytes()
@@ -70,6 +70,17 @@ def multipart(boundary):
     return f'Content-Type: multipart/mixed; boundary="{boundary}"\r\n\r\n'
 
 
+def mixed_message():
+    parts = [
+        'Content-Type: text/html\r\n\r\n<meta charset="windows-1251"><p>Привет',
+        "\r\n<b>Footer",
+        "Content-Type: message/rfc822\r\n\r\nContent-Transfer-Encoding: base64\r\n\r\nSW5uZXI=",
+        "Content-Type: text/calendar\r\n\r\nBEGIN:VCALENDAR",
+        "Content-Type: message/delivery-status\r\n\r\nStatus: 5.1.1",
+    ]
+    return (multipart("a") + "".join(f"--a\r\n{part}\r\n" for part in parts) + "--a--\r\n").encode("cp1251")
+
+
 # A message with one character for each byte, and its subject, its text and the number of its attachments.
 AWKWARD = [
     ("", ["", "", 0]),
@@ -80,6 +91,9 @@ AWKWARD = [
     ("Content-Type: text/plain; charset=Shift_JIS\r\n\r\n\x93\xfa", ["", "日", 0]),
     ("Content-Type: text/plain; charset=utf-16be\r\n\r\n\x00a", ["", "a", 0]),
     ("Content-Type: text/plain; charset=nonsense\r\n\r\n\xc3\xbc", ["", "ü", 0]),
+    ("Content-Type: text/plain; charset=ANSI_X3.4-1968\r\n\r\n\xc3\xbc", ["", "ü", 0]),
+    ("Content-Type: text/plain; charset=CP932\r\n\r\n\x93\xfa", ["", "日", 0]),
+    ("Content-Type: text/plain; charset=unicode-1-1-utf-7\r\n\r\nGr+APwA3w-e +-1", ["", "Grüße +1", 0]),
     ("Content-Transfer-Encoding: base64\r\n\r\nYW!\r\nJjZ", ["", "abc", 0]),
     ("Content-Transfer-Encoding: quoted-printable\r\n\r\na=\r\nb=3D=Z", ["", "ab==Z", 0]),
     (multipart("(a+") + "--(a+\r\n\r\n--(a+b\r\n--(a+\r\n\r\nunclosed", ["", "--(a+b\nunclosed", 0]),

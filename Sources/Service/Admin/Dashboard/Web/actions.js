@@ -73,8 +73,13 @@ export function shownOnce() {
   return note("Copy this now. It is not shown again.");
 }
 
-/** @param {Prompt} prompt */
-function showDialog({ title, details = [], fields = [], confirm = "Confirm", isDestructive, isPreliminary, submit }) {
+/**
+ * @param {Prompt} prompt
+ * @param {HTMLFormElement} [previous] The step before it, with the user's input.
+ */
+function showDialog(prompt, previous) {
+  const { title, details = [], fields = [], confirm = "Confirm", isDestructive, isPreliminary, submit } = prompt;
+  const dismiss = previous ? () => showForm(previous) : closeDialog;
   const problem = element("p", { id: "dialog-error", class: "bad", role: "alert" });
   const confirmButton = element("button", { id: "confirm", class: isDestructive ? "danger" : "primary" }, confirm);
   const form = element("form", {},
@@ -83,22 +88,28 @@ function showDialog({ title, details = [], fields = [], confirm = "Confirm", isD
     ...fields.map(one => field(one)),
     submit && !isPreliminary ? field(REASON) : null,
     problem,
-    buttons(button(submit ? "Go back" : "Close", closeDialog, { id: "dismiss" }), submit ? confirmButton : null));
+    buttons(button(submit ? "Go back" : "Close", dismiss, { id: "dismiss" }), submit ? confirmButton : null));
   form.onsubmit = async event => {
     event.preventDefault();
     if (!submit || confirmButton.disabled) return;
     confirmButton.disabled = true;
+    problem.textContent = "";
     const { user } = session;
     const [result] = await Promise.allSettled([submit(formValues(form))]);
     confirmButton.disabled = false;
     if (session.user !== user) return;
     // The user may have closed the dialog in the meantime.
-    if (result.status === "fulfilled") showOutcome(result.value, form.isConnected);
+    if (result.status === "fulfilled") showOutcome(result.value, form);
     else if (form.isConnected) problem.textContent = failureText(result.reason);
     else notify(failureText(result.reason), "bad");
     startMonitor();
     refreshRegions();
   };
+  showForm(form);
+}
+
+/** @param {HTMLFormElement} form */
+function showForm(form) {
   setChildren(dialog, [form]);
   if (!dialog.open) dialog.showModal();
   /** @type {HTMLElement | null} */ (form.querySelector("input, select, textarea, button"))?.focus();
@@ -106,12 +117,12 @@ function showDialog({ title, details = [], fields = [], confirm = "Confirm", isD
 
 /**
  * @param {Outcome} outcome
- * @param {boolean} isDialogOpen
+ * @param {HTMLFormElement} form
  */
-function showOutcome({ text, tone = "good", details, next }, isDialogOpen) {
-  if (next && isDialogOpen) showDialog(next);
+function showOutcome({ text, tone = "good", details, next }, form) {
+  if (next && form.isConnected) showDialog(next, form);
   else if (details) showDialog({ title: text, details });
-  else if (isDialogOpen) closeDialog();
+  else if (form.isConnected) closeDialog();
   notify(text, tone);
 }
 

@@ -30,9 +30,9 @@ function stage(title, tone, headline, ...details) {
 }
 
 /** @param {(number | undefined)[]} rates */
-function flowRate(rates) {
+function flowRate(rates, idle = "Idle") {
   const total = rates.map(rate => rate ?? 0).reduce((sum, rate) => sum + rate, 0);
-  return total === 0 ? "Idle" : `${formatDecimal(total)} a second`;
+  return total === 0 ? idle : `${formatDecimal(total)} a second`;
 }
 
 /**
@@ -82,12 +82,24 @@ function queued({ queue }) {
       ` has waited ${formatDuration(oldest.ageSeconds)}.`) : null);
 }
 
+/**
+ * What to say while no mail leaves.
+ * @param {ClusterStatus["queue"]} queue
+ */
+function idleReason({ waitingForUpstream, retrying, due, sending }) {
+  if (waitingForUpstream > 0) return "Waiting";
+  if (retrying > 0) return "Deferred";
+  return due > 0 || sending > 0 ? "Trying" : "Idle";
+}
+
 /** @param {ClusterStatus} status */
-function delivering({ upstreams, outcome: { inTimeShare } }) {
+function delivering({ upstreams, queue, outcome: { inTimeShare } }) {
   const tone = stageTone(upstreams, "up", inTimeShare);
   const isStopped = upstreams.every(({ state }) => STOPPED.includes(state));
-  return stage(link("Delivering", "#router"), tone,
-    isStopped ? "Stopped" : flowRate(upstreams.map(upstream => upstream.sentPerSecond)),
+  const rates = upstreams.map(upstream => upstream.sentPerSecond);
+  const isDelayed = !rates.some(Boolean) && queue.waitingForUpstream + queue.retrying > 0;
+  return stage(link("Delivering", "#router"), isDelayed && tone === "good" ? "warn" : tone,
+    isStopped ? "Stopped" : flowRate(rates, idleReason(queue)),
     table("upstreams", upstreams, [
       { title: "Upstream", value: row => row.name },
       { title: "State", value: upstreamState },

@@ -101,6 +101,16 @@ export function splitList(text = "") {
 }
 
 /**
+ * The address in a pasted `Name <address>` or mailto: link. Other text is unchanged.
+ * @param {string} text
+ */
+export function bareAddress(text) {
+  const address = /^[^<>]+<([^<>]+@[^<>]+)>$/.exec(text)?.[1] ?? text;
+  const linked = /^mailto:([^?]+)/i.exec(address)?.[1];
+  return linked?.replace(/%[2-7][\da-f]/gi, decodeURIComponent) ?? address;
+}
+
+/**
  * The values of these fields in the page's URL.
  * @param {URLSearchParams} parameters
  * @param {Field[]} fields

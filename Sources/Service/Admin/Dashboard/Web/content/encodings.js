@@ -5,6 +5,12 @@
 const CHUNK_BYTES = 8192;
 const ENCODED_WORDS = /(?:=\?[^?\s]+\?[bq]\?[^?]*\?=\s*)+/gi;
 const ENCODED_WORD = /=\?([^?\s]+)\?([bq])\?([^?]*)\?=/gi;
+/** Programs put these labels on any text, which is mostly UTF-8. */
+const ASCII_LABELS = /ascii|^ansi_x3\.4|^iso.?646/;
+/** Labels that occur in mail, and that browsers know by another name. */
+const CHARSET_ALIASES = new Map([
+  ["cp932", "shift_jis"], ["cp936", "gbk"], ["cp949", "euc-kr"], ["cp950", "big5"], ["cp874", "windows-874"],
+]);
 
 /** @param {Uint8Array} bytes */
 export function toBinary(bytes) {
@@ -47,13 +53,25 @@ export function decodeTransfer(binary, encoding) {
 }
 
 /**
+ * Browsers lack UTF-7 (RFC 2152), which Exchange uses in bounces.
+ * @param {string} binary
+ */
+function decodeUTF7(binary) {
+  const decoder = new TextDecoder("utf-16be");
+  return binary.replace(/\+([A-Za-z\d+/]*)-?/g,
+    (_, digits) => digits ? decoder.decode(toBytes(decodeTransfer(digits, "base64"))) : "+");
+}
+
+/**
  * Without a usable charset, the text is read as UTF-8 if it is valid in it, and otherwise as Windows-1252.
  * @param {string} binary
  */
 export function decodeCharset(binary, charset = "") {
+  const label = charset.trim().toLowerCase();
+  if (/utf-?7$/.test(label)) return decodeUTF7(binary);
   const bytes = toBytes(binary);
   try {
-    if (charset && !/ascii/i.test(charset)) return new TextDecoder(charset).decode(bytes);
+    if (label && !ASCII_LABELS.test(label)) return new TextDecoder(CHARSET_ALIASES.get(label) ?? label).decode(bytes);
   } catch (error) {
     if (!(error instanceof RangeError)) throw error;
   }

@@ -6,6 +6,15 @@
 import { decodeCharset, decodeField, decodePercents, decodeTransfer, toBinary } from "./encodings.js";
 
 const MAXIMUM_DEPTH = 10, MAXIMUM_ENTITIES = 200, MAXIMUM_FIELD = 10000;
+const META_CHARSET_BYTES = 4096;
+
+/**
+ * Ignores UTF-16, because a tag that can be read byte by byte is not in it.
+ * @param {string} html
+ */
+function metaCharset(html) {
+  return /<meta\s[^<>]*charset\s*=[\s"']*(?!utf-16)([\w.:-]+)/i.exec(html.slice(0, META_CHARSET_BYTES))?.[1];
+}
 
 /** A message, or one of its parts. */
 export class Entity {
@@ -71,7 +80,14 @@ export class Entity {
   }
 
   text() {
-    return decodeCharset(this.content(), this.typeParameter("charset"));
+    const content = this.content();
+    const charset = this.typeParameter("charset") || (this.type === "text/html" ? metaCharset(content) : "");
+    return decodeCharset(content, charset);
+  }
+
+  html() {
+    if (this.type === "text/html") return this.text();
+    return `<pre style="white-space: pre-wrap">${this.text().replaceAll("&", "&amp;").replaceAll("<", "&lt;")}</pre>`;
   }
 
   /** The parts of a multipart. Without a closing delimiter, the last one extends to the end. */
@@ -97,23 +113,31 @@ export function parseMessage(bytes) {
   const root = new Entity(toBinary(bytes));
   /** @type {Entity[]} */
   const leaves = [];
+  /** @type {Set<Entity>} The parts for which the message has an HTML alternative. */
+  const replaced = new Set();
   let count = 0;
   /** @type {(entity: Entity, depth: number) => void} */
   function visit(entity, depth) {
-    const before = count;
+    const before = count, firstLeaf = leaves.length;
     for (const child of depth < MAXIMUM_DEPTH ? entity.children() : []) {
       if (++count > MAXIMUM_ENTITIES) return;
       visit(child, depth + 1);
     }
     if (count === before) leaves.push(entity);
+    const alternatives = entity.type === "multipart/alternative" ? leaves.slice(firstLeaf) : [];
+    if (alternatives.some(part => part.isText && part.type === "text/html")) {
+      for (const part of alternatives) if (part.type === "text/plain") replaced.add(part);
+    }
   }
   visit(root, 0);
   /** @type {(type: string) => string} */
   const joined = type => leaves.filter(part => part.isText && part.type === type).map(part => part.text()).join("\n");
+  const html = joined("text/html");
   return {
     root,
     text: joined("text/plain"),
-    html: joined("text/html"),
+    html,
+    preview: html && leaves.filter(part => part.isText && !replaced.has(part)).map(part => part.html()).join("\n"),
     attachments: leaves.filter(part => !part.isText),
     hasMoreParts: count > MAXIMUM_ENTITIES,
   };

@@ -5,7 +5,7 @@ import { get, post } from "../api.js";
 import {
   badge, buttons, element, figures, heading, link, meter, note, pageURL, properties, section, warning, withDetail,
 } from "../elements.js";
-import { countOf, formatCount, formatDate, formatPercent, formatTime, timeSetting } from "../format.js";
+import { countOf, formatCount, formatDate, formatPercent, formatTime, formatZone, timeSetting } from "../format.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
 
@@ -70,7 +70,7 @@ async function startPrompt(draft) {
       properties({
         "From": plan.from,
         "Segment": plan.filter,
-        "Start": plan.sendAt ? formatTime(plan.sendAt) : "now",
+        "Start": plan.sendAt ? `${formatTime(plan.sendAt)} ${formatZone(plan.sendAt)}` : "now",
         "Skipped": plan.unsubscribed ? `${formatCount(plan.unsubscribed)} unsubscribed` : null,
         "Missing values": plan.missing?.join(", "),
       }),

@@ -3,6 +3,7 @@
 import { actionButton } from "../actions.js";
 import { get, hasRole, post } from "../api.js";
 import { element, heading, incompleteWarning, link, messageURL, note, section } from "../elements.js";
+import { bareAddress } from "../forms.js";
 import { live } from "../live.js";
 import { table } from "../table.js";
 
@@ -122,8 +123,8 @@ function testPrompt() {
       { name: "to", label: "To", required: true },
     ],
     confirm: "Send",
-    async submit(values) {
-      const { id } = await post("mail/test", values);
+    async submit({ from = "", to = "", reason }) {
+      const { id } = await post("mail/test", { from: bareAddress(from), to: bareAddress(to), reason });
       return { text: "The test message is queued", details: [note(link("Follow its delivery", messageURL(id)))] };
     },
   };

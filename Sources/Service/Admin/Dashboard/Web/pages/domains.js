@@ -164,9 +164,15 @@ async function load(names, includesOthers) {
   return Promise.all(shown.map(domainSection));
 }
 
+/** @param {string} text A domain, or a pasted URL or address. */
+function domainIn(text) {
+  const [authority] = text.toLowerCase().replace(/^([a-z]+:)?\/+/, "").split(/[/?#]/);
+  return authority.slice(authority.lastIndexOf("@") + 1).replace(/:\d+$|>$|\.+$/, "");
+}
+
 /** @type {import("../elements.js").Page} */
 export function domainsPage(parameters) {
-  const name = parameters.get("name")?.toLowerCase() ?? "";
+  const name = domainIn(parameters.get("name") ?? "");
   const names = name ? [name] : recentSenderDomains();
   const add = actionButton("administer", "Add domain", () => ({
     title: "Add a domain",

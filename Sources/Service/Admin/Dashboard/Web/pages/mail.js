@@ -5,7 +5,7 @@ import { exportButton } from "../csv.js";
 import { badge, heading, incompleteWarning, link, messageURL, note, pageURL, section, warning } from "../elements.js";
 import { TAG, UPSTREAM, USER, usualAges } from "../filters.js";
 import { formatCount, formatDate, formatDuration, formatSender, formatTime } from "../format.js";
-import { searchForm, valuesIn } from "../forms.js";
+import { bareAddress, searchForm, valuesIn } from "../forms.js";
 import { live } from "../live.js";
 import { historyWord } from "../states.js";
 import { table } from "../table.js";
@@ -103,5 +103,8 @@ async function results(filter) {
 /** @type {import("../elements.js").Page} */
 export function mailPage(parameters) {
   const filter = valuesIn(parameters, FIELDS);
+  for (const name of ["text", "to", "from"]) {
+    if (/^mailto:/i.test(filter[name] ?? "")) filter[name] = bareAddress(filter[name]);
+  }
   return [section(searchForm("mail", FIELDS, filter)), live(() => results(filter))];
 }

@@ -3,7 +3,7 @@
 import { actionButton, copyable, posting, shownOnce } from "../actions.js";
 import { get, post } from "../api.js";
 import { badge, buttons, heading, link, note, pageURL, properties, section, warning, withDetail } from "../elements.js";
-import { countOf, formatCount, formatSender, formatTime } from "../format.js";
+import { countOf, formatCount, formatSender, formatSize, formatTime } from "../format.js";
 import { splitList } from "../forms.js";
 import { loadTimeline, periodTabs, recentPeriod, timelineSections } from "../history.js";
 import { live } from "../live.js";
@@ -13,7 +13,7 @@ import { table } from "../table.js";
  * @typedef {{state: string, expires?: string, lastUsed?: string, lastClient?: string}} Secret
  * @typedef {{name: string, senders: string[], messagesPerHour?: number, recipientsPerHour?: number, by?: string,
  *   at?: string, networks?: string[], priority?: string, tracking?: string, smtp?: boolean, source?: string,
- *   secrets: Secret[]}} Account
+ *   maximumMessageSize?: number, providerHeaders?: boolean, bounceMail?: string, secrets: Secret[]}} Account
  * @typedef {{user?: string, client: string, sender?: string, recipient?: string, code: number, reply: string,
  *   count: number, at: string}} Refusal
  */
@@ -56,26 +56,48 @@ const SETTING_FIELDS = [
   { name: "tracking", label: "Tracking", options: ["default", "all", "opens", "clicks", "none"] },
 ];
 
+/** @param {Account} account */
+function settingFields(account) {
+  /** @type {Record<string, unknown>} */
+  const current = { ...account, senders: account.senders.join(", "), networks: account.networks?.join(", ") };
+  return SETTING_FIELDS.map(one => ({ ...one, value: String(current[one.name] ?? one.options?.[0] ?? "") }));
+}
+
 /**
+ * The defaults remove a restriction whose field was emptied.
+ * @param {import("../forms.js").Values} values
+ * @returns {Record<string, unknown>}
+ */
+function parseSettings({ senders, networks = "*", messagesPerHour = "0", recipientsPerHour = "0", ...values }) {
+  return {
+    ...values, senders: splitList(senders), networks: splitList(networks),
+    messagesPerHour: Number(messagesPerHour), recipientsPerHour: Number(recipientsPerHour),
+  };
+}
+
+/**
+ * Saves only the edited fields, so that it undoes no change that was made in the meantime.
  * @param {string} kind
  * @param {Account} account
  */
 function editButton(kind, account) {
-  const { name } = account;
-  /** @type {Record<string, unknown>} */
-  const current = { ...account, senders: account.senders.join(", "), networks: account.networks?.join(", ") };
+  const { name } = account, fields = settingFields(account);
   return actionButton("administer", "Edit", () => ({
     title: `Edit the ${kind} ${name}`,
-    fields: SETTING_FIELDS.map(one => ({ ...one, value: String(current[one.name] ?? "") })),
+    fields,
     confirm: "Save",
-    // These defaults remove a restriction whose field was emptied.
-    async submit({ senders, networks = "*", messagesPerHour = "0", recipientsPerHour = "0", ...values }) {
-      // The request would create the account again, if somebody had removed it in the meantime.
-      if ((await accountsNamed(kind, name)).length === 0) throw new Error(`The ${kind} ${name} has been removed.`);
-      await post(`${kind}s`, {
-        ...values, name, replace: true, senders: splitList(senders), networks: splitList(networks),
-        messagesPerHour: Number(messagesPerHour), recipientsPerHour: Number(recipientsPerHour),
-      });
+    async submit(values) {
+      const edited = fields.filter(one => (values[one.name] ?? "") !== one.value);
+      if (edited.length === 0) return { text: "Nothing was changed." };
+      const [latest] = await accountsNamed(kind, name);
+      // The request would create the account again.
+      if (!latest) throw new Error(`The ${kind} ${name} has been removed.`);
+      const stale = settingFields(latest)
+        .find(now => edited.some(one => one.name === now.name && one.value !== now.value));
+      if (stale) throw new Error(`"${stale.label}" was changed in the meantime. Go back and edit it again.`);
+      const settings = parseSettings(values);
+      const changes = Object.fromEntries(edited.map(one => [one.name, settings[one.name]]));
+      await post(`${kind}s`, { ...changes, name, replace: true, reason: values.reason });
       return { text: `Saved the ${kind} ${name}.` };
     },
   }), `${kind} ${name}`);
@@ -135,6 +157,9 @@ async function credential(kind, name) {
       "Priority": account.priority,
       "Tracking": account.tracking,
       "SMTP login": account.smtp ? "allowed" : null,
+      "Maximum size": account.maximumMessageSize ? formatSize(account.maximumMessageSize) : null,
+      "Provider headers": account.providerHeaders === undefined ? null : account.providerHeaders ? "on" : "off",
+      "Bounce mail": kind === "key" ? account.bounceMail ?? "default" : null,
     }),
     table(`${kind}-secrets`, account.secrets, [
       { title: "Secret", value: row => badge(row.state, row.state === "current" ? "good" : undefined) },

@@ -21,7 +21,7 @@ extension Node {
                     .noUpstream, severity: .degraded, summary: "no upstream is configured",
                     effect: "the node accepts no mail", automaticAction: "does not fall back to direct delivery",
                     remedy:
-                        "add one: baton setup --upstream HOST:PORT --start · for providers and logins: baton help setup"
+                        "add one: baton setup --upstream HOST:PORT --start · or: baton setup --provider NAME --start"
                 ))
         }
         problems +=

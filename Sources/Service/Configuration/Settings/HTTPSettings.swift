@@ -101,7 +101,7 @@ extension Setting {
             Setting(
                 "domain", \.feedback.domain, values: "domain",
                 """
-                the domain that [receives bounces](http.md#bounces-and-complaints-by-mail); its MX records must \
+                the domain that [receives bounces](feedback.md#bounces-and-complaints-by-mail); its MX records must \
                 point to the nodes
                 """, example: .active(#""b.example.net""#), read: { $0.readFeedbackDomain($1.section) }),
             Setting(

@@ -297,7 +297,7 @@ def record():
         item, _ = await_quarantine(service.nodes, service.upstream, supervisor, "message", "delivery")
         [crash] = item["crashes"]
         version = subprocess.run([BATON, "version"], capture_output=True, text=True, check=True).stdout.split()[1]
-        equal((crash["signal"], crash["version"]), ("SIGSEGV", version), "the crash")
+        equal((crash["signal"], crash["version"]), ("SIGSEGV", version.rstrip(",")), "the crash")
         for line in (r"^baton: crashed: ", r"Z crashed "):
             check(re.search(rf"{line}.* id={item['id']} .*stack=", service.node.log(), re.M), f"the log lacks {line}")
         offsets = [frame.removeprefix("baton+") for frame in crash["stack"] if frame.startswith("baton+")]

@@ -85,8 +85,9 @@ def overview(page):
     figures = page.values(".figures")
     equal([figures[name] for name in ("Accepted", "Delivered", "Delivery rate", "Bounce rate")],
           ["4", "2", "66.7%", "33.3%"], "figures")
-    equal([page.column("queued", "State"), page.column("queued", "Count"), page.texts(".warn:has(#queued) strong")],
-          [["deferred"], ["1"], ["1 message"]], "where the flow stops")
+    # The message is `sending` during each retry.
+    until(lambda: page.column("queued", "State") + page.column("queued", "Count")
+          + page.texts(".warn:has(#queued) strong") == ["deferred", "1", "1 message"], "it shows where the flow stops")
     equal(page.column("nodes", "State") + page.column("upstreams", "State"), ["serving"] * 3 + ["up"] * 2, "states")
     for period, interval, count in ("Hour", "minute", 61), ("Month", "day", 31), ("Day", "hour", 25):
         page.click(".tabs a", period)
